@@ -369,6 +369,24 @@ impl<E: Env> Bucket<E> {
         session.ask(call).await.map(drop)
     }
 
+    /// Gives an object, or a version as in [`get_version`](Self::get_version), the ACL `public-read` or `private`.
+    ///
+    /// # Errors
+    ///
+    /// When there is no such object, the bucket takes no public objects, or no server answers.
+    pub async fn set_public(&self, key: &ObjectKey, version: u64, is_public: bool) -> Result<(), Error> {
+        let session = self.session();
+        let call = wire::SetObjectAccess {
+            tenant: self.tenant.to_string(),
+            bucket: self.name.to_string(),
+            key: key.as_bytes().clone(),
+            command_id: session.command_id().to_wire(),
+            version,
+            is_public,
+        };
+        session.ask(call).await.map(drop)
+    }
+
     /// Lists the objects of the bucket page by page, in the order of their keys. This method sends no request
     /// yet.
     pub fn list(&self, options: ListOptions) -> Listing<E> {

@@ -425,7 +425,7 @@ fn the_page_answers() {
             ],
         ),
     ] {
-        let page = render(language, &status(), &tenants()).replace('\u{a0}', " ");
+        let page = render(language, &jiff::tz::TimeZone::UTC, &status(), &tenants()).replace('\u{a0}', " ");
         parts.iter().for_each(|part| assert!(page.contains(part), "{part} is not in {page}"));
         for page in [page, render_unknown(language, MARKUP)] {
             assert!(!page.contains("<script") && page.contains("&lt;script&gt;"), "{page}");
@@ -439,7 +439,7 @@ fn safe_is_a_large_word() {
     let unreadable = wire::GetStatusReply { groups_unreadable: 1, ..status() };
     let exposed = wire::GetStatusReply { bytes_by_disks_tolerated: vec![1, 0, TB], ..status() };
     for status in [unreadable, exposed] {
-        let page = render(Language::English, &status, &[]);
+        let page = render(Language::English, &jiff::tz::TimeZone::UTC, &status, &[]);
         assert!(!page.contains("is safe") && page.contains("<header class=\"bad\">"), "{page}");
     }
 }

@@ -170,6 +170,7 @@ with_commands!({
     GetPlacement -> GetPlacementReply, "get-placement", Meta, nobody, [Writer, Tenant, Gateway, Operator, Node, Importer];
     GetAccessKey -> GetAccessKeyReply, "get-access-key", Meta, nobody, [Gateway];
     GetCorsRules -> GetCorsRulesReply, "get-cors-rules", Meta, nobody, [Gateway];
+    GetPublicBucket -> GetPublicBucketReply, "get-public-bucket", Meta, nobody, [Gateway];
     ListUploads -> ListUploadsReply, "list-uploads", Meta, tenant, [Tenant, Gateway, Operator];
     ListParts -> ListPartsReply, "list-parts", Meta, tenant, [Writer, Tenant, Gateway, Operator];
     ListVersions -> ListVersionsReply, "list-versions", Meta, tenant, [Writer, Tenant, Gateway, Operator];
@@ -248,6 +249,7 @@ fn restriction(call: &Call) -> Option<(&'static str, &'static [Access])> {
         Call::SetBucketLock(set) if set.longest_retention_ms.is_some() => {
             Some(("setting the longest retention", &[Operator]))
         }
+        Call::SetBucket(set) if set.allows_public.is_some() => Some(("allowing public access", &[Operator])),
         Call::GetObject(get) if get.row.is_some() => {
             Some(("reading deleted versions and copies", &[Reader, Operator]))
         }

@@ -245,6 +245,9 @@ pub struct RestoreCounts {
     /// Buckets that are still not as they were: see docs/protection.md.
     #[prost(uint64, tag = "13")]
     pub buckets_differing: u64,
+    /// From level 4 on: versions whose ACL is as it was again.
+    #[prost(uint64, tag = "14")]
+    pub acls: u64,
 }
 /// The cluster's settings of encryption.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -441,6 +444,9 @@ pub struct ReportSealingKeys {
     /// The retired keys of the first format, which still open objects.
     #[prost(fixed64, repeated, tag = "3")]
     pub retired_legacy_keys: ::prost::alloc::vec::Vec<u64>,
+    /// The gateway's setting `public`, so that listings can show it.
+    #[prost(string, repeated, tag = "4")]
+    pub public_buckets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportSealingKeysReply {
@@ -1044,6 +1050,45 @@ impl SlotState {
         }
     }
 }
+/// A bucket policy, with its meaning for readers without a signature. An empty prefix stands for all keys.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketPolicy {
+    /// The document as its sender put it. Omitted from listings.
+    #[prost(string, tag = "1")]
+    pub text: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub read_prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub list_prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// The documents that readers without a signature get for a folder, and for a missing object.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Website {
+    /// The name of the document in each folder.
+    #[prost(string, tag = "1")]
+    pub index: ::prost::alloc::string::String,
+    /// A key, or nothing.
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
+}
+/// Gives the ACL `public-read` or `private` to an object, or to a version specified as in `GetObject`. This creates no new version.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetObjectAccess {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub command_id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "5")]
+    pub version: u64,
+    #[prost(bool, tag = "6")]
+    pub is_public: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetObjectAccessReply {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Retention {
     #[prost(enumeration = "LockMode", tag = "1")]
@@ -2544,6 +2589,9 @@ pub struct S3Facts {
     /// The command is refused with `WrongBucketState` if the bucket requires it now.
     #[prost(bool, tag = "13")]
     pub assumes_plain_bucket: bool,
+    /// From level 4 on: the version has the ACL `public-read`.
+    #[prost(bool, tag = "14")]
+    pub is_public: bool,
 }
 /// The parameters with which a gateway encrypted an object. All parts share one key, and each has its own salt.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3023,6 +3071,20 @@ pub struct SetBucket {
     pub public_access: ::core::option::Option<PublicAccess>,
     #[prost(bool, optional, tag = "11")]
     pub is_owner_enforced: ::core::option::Option<bool>,
+    /// These fields need level 4. Only operators set `allows_public`; false also removes the policy.
+    #[prost(bool, optional, tag = "12")]
+    pub allows_public: ::core::option::Option<bool>,
+    /// An empty message removes the setting.
+    #[prost(message, optional, tag = "13")]
+    pub policy: ::core::option::Option<BucketPolicy>,
+    #[prost(message, optional, tag = "14")]
+    pub website: ::core::option::Option<Website>,
+    /// An empty value removes its name. Below level 4, the leader drops this field.
+    #[prost(btree_map = "string, string", tag = "15")]
+    pub echoes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetBucketReply {}
@@ -3042,6 +3104,24 @@ pub struct PublicAccess {
 pub struct CorsRules {
     #[prost(message, repeated, tag = "1")]
     pub rules: ::prost::alloc::vec::Vec<CorsRule>,
+}
+/// Finds the bucket of a request without a signature, for gateways.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetPublicBucket {
+    /// Empty for the bucket that has the short name.
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+}
+/// Empty unless the bucket exists, and allows public access.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetPublicBucketReply {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// Without tags, expiry rules and the text of its policy.
+    #[prost(message, optional, tag = "2")]
+    pub bucket: ::core::option::Option<Bucket>,
 }
 /// Returns the CORS rules of all buckets with this name, for gateways. A preflight request is unsigned, so its tenant is
 /// unknown.
@@ -3226,6 +3306,29 @@ pub struct Bucket {
     /// The rate limit of the bucket's tenant; returned only when a single bucket is requested.
     #[prost(message, optional, tag = "19")]
     pub rate_limit: ::core::option::Option<RateLimit>,
+    /// From level 4 on. An operator or the portal's administrator has allowed public access. Without that, `policy` and the ACLs of
+    /// objects have no effect. A listing has `policy`, `public_access` and `is_owner_enforced` only for such a bucket.
+    #[prost(bool, tag = "20")]
+    pub allows_public: bool,
+    /// Requests without a signature find the bucket by its name alone.
+    #[prost(bool, tag = "21")]
+    pub has_short_name: bool,
+    #[prost(message, optional, tag = "22")]
+    pub policy: ::core::option::Option<BucketPolicy>,
+    #[prost(message, optional, tag = "23")]
+    pub website: ::core::option::Option<Website>,
+    /// S3 options that have no effect, and that clients read back.
+    #[prost(btree_map = "string, string", tag = "24")]
+    pub echoes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The setting `public` of a gateway names the bucket.
+    #[prost(bool, tag = "25")]
+    pub is_open_at_gateway: bool,
+    /// The further bytes that the quotas of the bucket and of its tenant allow; returned only when a single bucket is requested.
+    #[prost(uint64, optional, tag = "26")]
+    pub room_bytes: ::core::option::Option<u64>,
 }
 /// Removes an empty bucket.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4557,6 +4660,8 @@ pub enum Right {
     Lock = 6,
     /// Override retentions in GOVERNANCE mode, and lift legal holds.
     Bypass = 7,
+    /// From level 4 on. With `RIGHT_DELETE`: delete versions that have no lock. `RIGHT_CONFIGURE` includes this right.
+    DeleteVersions = 8,
 }
 impl Right {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4573,6 +4678,7 @@ impl Right {
             Self::Configure => "RIGHT_CONFIGURE",
             Self::Lock => "RIGHT_LOCK",
             Self::Bypass => "RIGHT_BYPASS",
+            Self::DeleteVersions => "RIGHT_DELETE_VERSIONS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4586,6 +4692,7 @@ impl Right {
             "RIGHT_CONFIGURE" => Some(Self::Configure),
             "RIGHT_LOCK" => Some(Self::Lock),
             "RIGHT_BYPASS" => Some(Self::Bypass),
+            "RIGHT_DELETE_VERSIONS" => Some(Self::DeleteVersions),
             _ => None,
         }
     }
@@ -4772,6 +4879,9 @@ pub struct Activity {
     pub tags: u64,
     #[prost(uint64, tag = "9")]
     pub locks: u64,
+    /// From level 4 on: changes of the ACLs of versions.
+    #[prost(uint64, tag = "10")]
+    pub acls: u64,
 }
 /// A change of a tenant's buckets, access keys or limits, in the words of the audit log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5669,7 +5779,7 @@ pub struct PortalRequest {
     pub form_id: u64,
     #[prost(
         oneof = "portal_request::Call",
-        tags = "10, 11, 20, 21, 22, 23, 24, 25, 26, 27, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49"
+        tags = "10, 11, 20, 21, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55"
     )]
     pub call: ::core::option::Option<portal_request::Call>,
 }
@@ -5698,6 +5808,9 @@ pub mod portal_request {
         Restores(super::PortalEmpty),
         #[prost(message, tag = "27")]
         Freeze(super::PortalEmpty),
+        /// The name of a bucket.
+        #[prost(string, tag = "28")]
+        Bucket(::prost::alloc::string::String),
         /// Calls of administrators.
         #[prost(message, tag = "40")]
         CreateBucket(super::PortalCreateBucket),
@@ -5723,6 +5836,21 @@ pub mod portal_request {
         /// The same answer as for `usage`. The audit log records the export.
         #[prost(message, tag = "49")]
         ExportUsage(super::PortalEmpty),
+        /// Calls of administrators that need level 4.
+        #[prost(message, tag = "50")]
+        FindFiles(super::PortalFindFiles),
+        #[prost(message, tag = "51")]
+        Versions(super::PortalListVersions),
+        #[prost(message, tag = "52")]
+        PreviewUndelete(super::PortalUndelete),
+        /// The answer is that of the preview.
+        #[prost(message, tag = "53")]
+        Undelete(super::PortalUndelete),
+        #[prost(message, tag = "54")]
+        SetBucket(super::PortalSetBucket),
+        /// The name of an empty bucket.
+        #[prost(string, tag = "55")]
+        DeleteBucket(::prost::alloc::string::String),
     }
 }
 /// The body of the response.
@@ -5730,7 +5858,7 @@ pub mod portal_request {
 pub struct PortalReply {
     #[prost(
         oneof = "portal_reply::Answer",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
     )]
     pub answer: ::core::option::Option<portal_reply::Answer>,
 }
@@ -5764,6 +5892,14 @@ pub mod portal_reply {
         Invited(super::PortalInvited),
         #[prost(message, tag = "13")]
         Preview(super::PlanRestoreReply),
+        #[prost(message, tag = "14")]
+        Bucket(super::Bucket),
+        #[prost(message, tag = "15")]
+        Files(super::PortalFiles),
+        #[prost(message, tag = "16")]
+        Versions(super::PortalVersions),
+        #[prost(message, tag = "17")]
+        Restorable(super::FindDeletedReply),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5819,6 +5955,15 @@ pub struct PortalOverview {
     /// The membership of the person who asks.
     #[prost(message, optional, tag = "6")]
     pub member: ::core::option::Option<PortalMember>,
+    /// 0 from servers and gateways before 0.4.0, which lack the further fields, too.
+    #[prost(uint32, tag = "7")]
+    pub level: u32,
+    /// The cluster would refuse a put, for another reason than a quota.
+    #[prost(bool, tag = "8")]
+    pub refuses_puts: bool,
+    /// The first buckets that have used up nine tenths of their own quotas.
+    #[prost(string, repeated, tag = "9")]
+    pub full_buckets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PortalUsage {
@@ -5862,7 +6007,7 @@ pub struct PortalBuckets {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PortalBucket {
-    /// Without tags, CORS rules and expiry rules.
+    /// Without tags, CORS rules, expiry rules and the text of its policy.
     #[prost(message, optional, tag = "1")]
     pub bucket: ::core::option::Option<Bucket>,
     #[prost(uint32, tag = "2")]
@@ -5935,6 +6080,9 @@ pub struct PortalMember {
     pub sign_ins: u32,
     #[prost(uint32, tag = "11")]
     pub acts: u32,
+    /// From level 4 on: the address in the ID token with which the person has joined. It is only shown.
+    #[prost(string, tag = "12")]
+    pub email: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PortalInvitation {
@@ -6014,6 +6162,141 @@ pub struct PortalCreateBucket {
     /// Enables object lock, and with it versioning.
     #[prost(bool, tag = "3")]
     pub with_lock: bool,
+}
+/// Changes the settings of a bucket, or creates one with them. Absent fields are left unchanged.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalSetBucket {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub new: ::core::option::Option<PortalNewBucket>,
+    /// Older versions expire after this many days; 0 for never. Only the portal's own expiry rule changes.
+    #[prost(uint32, optional, tag = "3")]
+    pub keep_days: ::core::option::Option<u32>,
+    /// Only the portal's own CORS rule changes.
+    #[prost(message, optional, tag = "4")]
+    pub cors: ::core::option::Option<PortalCors>,
+    #[prost(message, optional, tag = "5")]
+    pub publishing: ::core::option::Option<PortalPublishing>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalNewBucket {
+    #[prost(bool, tag = "1")]
+    pub is_versioned: bool,
+    #[prost(bool, tag = "2")]
+    pub with_lock: bool,
+    /// A default retention in GOVERNANCE mode, unless it is 0.
+    #[prost(uint32, tag = "3")]
+    pub lock_days: u32,
+    #[prost(bool, tag = "4")]
+    pub encrypts: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalCors {
+    /// Without origins, the rule is removed.
+    #[prost(string, repeated, tag = "1")]
+    pub origins: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "2")]
+    pub writes: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalPublishing {
+    #[prost(bool, tag = "1")]
+    pub is_allowed: bool,
+    /// Replaces the policy and the index document.
+    #[prost(message, optional, tag = "2")]
+    pub publication: ::core::option::Option<PortalPublication>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalPublication {
+    /// Everyone may read the objects with this prefix. Absent for no policy.
+    #[prost(string, optional, tag = "1")]
+    pub prefix: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "2")]
+    pub lists: bool,
+    /// Empty for no index document.
+    #[prost(string, tag = "3")]
+    pub index: ::prost::alloc::string::String,
+}
+/// Searches the keys that have older or deleted versions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalFindFiles {
+    /// Words that the bucket and the key contain. Letter case and accents do not count.
+    #[prost(string, tag = "1")]
+    pub words: ::prost::alloc::string::String,
+    /// `next` of the previous page.
+    #[prost(message, optional, tag = "2")]
+    pub after: ::core::option::Option<PortalFile>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalFiles {
+    #[prost(message, repeated, tag = "1")]
+    pub files: ::prost::alloc::vec::Vec<PortalFile>,
+    /// Absent on the last page. Other pages may have no files.
+    #[prost(message, optional, tag = "2")]
+    pub next: ::core::option::Option<PortalFile>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalFile {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// The key has an object now.
+    #[prost(bool, tag = "3")]
+    pub exists: bool,
+    /// The time at which it last lost a version.
+    #[prost(uint64, tag = "4")]
+    pub changed_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalListVersions {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// `next` of the previous page.
+    #[prost(uint64, tag = "3")]
+    pub before: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalVersions {
+    /// The newest first, without delete markers.
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<PortalVersion>,
+    /// 0 on the last page.
+    #[prost(uint64, tag = "2")]
+    pub next: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalVersion {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(uint64, tag = "2")]
+    pub size: u64,
+    #[prost(uint64, tag = "3")]
+    pub modified_ms: u64,
+    #[prost(bool, tag = "4")]
+    pub is_current: bool,
+    /// The time at which its grace period began; 0 for a version in its bucket.
+    #[prost(uint64, tag = "5")]
+    pub deleted_ms: u64,
+}
+/// Undeletes one version, or one page of the keys with a prefix.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalUndelete {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// With `version`, the key. Otherwise the prefix.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub path: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+    /// As in `FindDeleted`.
+    #[prost(uint64, tag = "4")]
+    pub as_of_ms: u64,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub after_key: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PortalCreateKey {
@@ -6115,6 +6398,11 @@ pub struct PortalAct {
     pub joins: ::core::option::Option<PortalMember>,
     #[prost(string, repeated, tag = "8")]
     pub tenants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// From level 4 on: the versions of an undelete, and the policy of a publication.
+    #[prost(message, repeated, tag = "9")]
+    pub versions: ::prost::alloc::vec::Vec<Restorable>,
+    #[prost(message, optional, tag = "10")]
+    pub policy: ::core::option::Option<BucketPolicy>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PortalActReply {
@@ -6222,6 +6510,9 @@ pub struct PortalRoster {
     pub invited: u32,
     #[prost(uint32, tag = "9")]
     pub outside_events: u32,
+    /// Only in a listing: the latest removals of people by administrators.
+    #[prost(message, repeated, tag = "10")]
+    pub removals: ::prost::alloc::vec::Vec<PortalEvent>,
 }
 /// The row of a sign-in. It stays until its ID token is too old for another one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6355,6 +6646,10 @@ pub enum PortalAccess {
     Write = 2,
     /// Also lock objects, and delete the versions below `Veeam/` that have no lock.
     Lock = 3,
+    /// Portals of 0.4.0 and later use these values instead of `PORTAL_ACCESS_LOCK`, from level 4 on. All write and delete.
+    DeleteVersions = 4,
+    LockOnly = 5,
+    LockAndDeleteVersions = 6,
 }
 impl PortalAccess {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -6367,6 +6662,9 @@ impl PortalAccess {
             Self::Read => "PORTAL_ACCESS_READ",
             Self::Write => "PORTAL_ACCESS_WRITE",
             Self::Lock => "PORTAL_ACCESS_LOCK",
+            Self::DeleteVersions => "PORTAL_ACCESS_DELETE_VERSIONS",
+            Self::LockOnly => "PORTAL_ACCESS_LOCK_ONLY",
+            Self::LockAndDeleteVersions => "PORTAL_ACCESS_LOCK_AND_DELETE_VERSIONS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6376,6 +6674,9 @@ impl PortalAccess {
             "PORTAL_ACCESS_READ" => Some(Self::Read),
             "PORTAL_ACCESS_WRITE" => Some(Self::Write),
             "PORTAL_ACCESS_LOCK" => Some(Self::Lock),
+            "PORTAL_ACCESS_DELETE_VERSIONS" => Some(Self::DeleteVersions),
+            "PORTAL_ACCESS_LOCK_ONLY" => Some(Self::LockOnly),
+            "PORTAL_ACCESS_LOCK_AND_DELETE_VERSIONS" => Some(Self::LockAndDeleteVersions),
             _ => None,
         }
     }
@@ -6734,7 +7035,7 @@ pub struct Command {
     pub following: ::prost::alloc::vec::Vec<Command>,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 156, 157, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 156, 157, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 158, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -6823,6 +7124,8 @@ pub mod command {
         SetBucket(super::SetBucket),
         #[prost(message, tag = "41")]
         SetObjectTags(super::SetObjectTags),
+        #[prost(message, tag = "158")]
+        SetObjectAccess(super::SetObjectAccess),
         #[prost(message, tag = "42")]
         SetTenant(super::SetTenant),
         #[prost(message, tag = "43")]
@@ -7232,6 +7535,11 @@ pub struct BucketRow {
     pub former_profile: u32,
     #[prost(uint64, tag = "33")]
     pub former_profile_until_ms: u64,
+    /// From level 4 on: as in `Bucket`. The first bucket of a name that allows public access keeps the short name until its deletion.
+    #[prost(bool, tag = "34")]
+    pub allows_public: bool,
+    #[prost(bool, tag = "35")]
+    pub has_short_name: bool,
 }
 /// The settings of a bucket, as a vault copies them.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7249,6 +7557,11 @@ pub struct BucketRecord {
     pub lock: ::core::option::Option<BucketLock>,
     #[prost(message, optional, tag = "6")]
     pub settings: ::core::option::Option<BucketSettings>,
+    /// From level 4 on.
+    #[prost(bool, tag = "7")]
+    pub allows_public: bool,
+    #[prost(bool, tag = "8")]
+    pub has_short_name: bool,
 }
 /// The settings of a tenant, as a vault copies them.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7319,6 +7632,9 @@ pub struct HistoryRow {
     /// For a version that a restore has put back: the time at which it was deleted.
     #[prost(uint64, tag = "6")]
     pub deleted_ms: u64,
+    /// From level 4 on, for a change of a version: it had the ACL `public-read`.
+    #[prost(bool, tag = "7")]
+    pub is_public: bool,
 }
 /// The settings that may be large, and so are kept out of `BucketRow`. A bucket without such settings has no row.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7338,6 +7654,26 @@ pub struct BucketSettings {
     pub public_access: ::core::option::Option<PublicAccess>,
     #[prost(bool, tag = "6")]
     pub is_owner_enforced: bool,
+    /// From level 4 on.
+    #[prost(message, optional, tag = "7")]
+    pub policy: ::core::option::Option<BucketPolicy>,
+    #[prost(message, optional, tag = "8")]
+    pub website: ::core::option::Option<Website>,
+    #[prost(btree_map = "string, string", tag = "9")]
+    pub echoes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// The fields of `BucketSettings` that decide on public access, which are read without decoding the rules.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketPublicity {
+    #[prost(message, optional, tag = "5")]
+    pub public_access: ::core::option::Option<PublicAccess>,
+    #[prost(bool, tag = "6")]
+    pub is_owner_enforced: bool,
+    #[prost(message, optional, tag = "7")]
+    pub policy: ::core::option::Option<BucketPolicy>,
 }
 /// One field of `BucketSettings`, which a commit reads without decoding the rules.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7828,7 +8164,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 256, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "20, 21, 23, 24, 25, 180, 256, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -7966,6 +8302,10 @@ pub mod request {
         SetTenant(super::SetTenant),
         #[prost(message, tag = "123")]
         GetCorsRules(super::GetCorsRules),
+        #[prost(message, tag = "125")]
+        SetObjectAccess(super::SetObjectAccess),
+        #[prost(message, tag = "126")]
+        GetPublicBucket(super::GetPublicBucket),
         #[prost(message, tag = "124")]
         GetObjects(super::GetObjects),
         /// Raft, between metadata servers.
@@ -8115,7 +8455,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 256, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "10, 20, 21, 23, 24, 25, 180, 256, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -8251,6 +8591,10 @@ pub mod response {
         SetTenant(super::SetTenantReply),
         #[prost(message, tag = "123")]
         GetCorsRules(super::GetCorsRulesReply),
+        #[prost(message, tag = "125")]
+        SetObjectAccess(super::SetObjectAccessReply),
+        #[prost(message, tag = "126")]
+        GetPublicBucket(super::GetPublicBucketReply),
         #[prost(message, tag = "124")]
         GetObjects(super::GetObjectsReply),
         #[prost(message, tag = "100")]

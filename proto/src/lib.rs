@@ -29,6 +29,7 @@ mod lock;
 pub mod name;
 mod pages;
 pub mod portal;
+pub mod public;
 pub mod serial;
 pub mod settings;
 mod sites;

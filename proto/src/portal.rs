@@ -7,10 +7,10 @@ use crate::text::{printable, quoted};
 use crate::wire::portal_reply::Answer;
 use crate::wire::portal_request::Call;
 use crate::wire::{
-    AccessKey, Grant, PortalAccount, PortalInvitation, PortalMember, PortalProblem, PortalRefusal,
+    AccessKey, Grant, PortalAccount, PortalAct, PortalInvitation, PortalMember, PortalProblem, PortalRefusal,
     PortalReply, PortalRestore, PortalRole, PortalSession, Restore, Right,
 };
-use crate::{ErrorCode, Failure, InvalidInput};
+use crate::{ErrorCode, Failure, InvalidInput, Level};
 
 /// The path of the API on a gateway.
 pub const PATH: &str = "/portal/v1";
@@ -20,8 +20,12 @@ pub const MEDIA_TYPE: &str = "application/x-protobuf";
 pub const REQUEST_BYTES_MAX: usize = 32 << 10;
 /// The life of a ticket.
 pub const TICKET_MS: u64 = 30 * 60_000;
-/// An older ID token signs nobody in.
-pub const TOKEN_AGE_MS_MAX: u64 = 5 * 60_000;
+/// The id of the expiry rule and of the CORS rule that the portal sets.
+pub const RULE_ID: &str = "portal";
+/// The most days for which the portal keeps or locks versions.
+pub const DAYS_MAX: u32 = 36_500;
+/// The most origins in the portal's CORS rule.
+pub const ORIGINS_MAX: usize = 20;
 /// The clock of a provider or gateway may be this far ahead of cluster time.
 pub const CLOCK_LEAD_MS_MAX: u64 = 60_000;
 /// The life of an invitation.
@@ -35,7 +39,35 @@ pub const DEVELOPMENT_ISSUER: &str = "development";
 /// The longest issuer, subject, id or proof.
 pub const FIELD_BYTES_MAX: usize = 255;
 
+/// An older ID token signs nobody in. Entra ID dates its new tokens five minutes back.
+pub fn token_age_ms_max(level: Level) -> u64 {
+    if level >= Level::SELF_SERVICE { 10 * 60_000 } else { 5 * 60_000 }
+}
+
+impl PortalAct {
+    /// The level that the cluster must have reached.
+    pub(crate) fn level(&self) -> Level {
+        let call = self.request.as_ref().and_then(|request| request.call.as_ref());
+        let has_email = self.joins.iter().any(|member| !member.email.is_empty());
+        let of_key = self.key.as_ref().map_or(Level::PORTAL, AccessKey::level_of_rights);
+        if has_email { Level::SELF_SERVICE } else { call.map_or(Level::PORTAL, Call::level).max(of_key) }
+    }
+}
+
 impl Call {
+    /// The level from which the cluster answers the call.
+    pub fn level(&self) -> Level {
+        match self {
+            Self::FindFiles(_)
+            | Self::Versions(_)
+            | Self::PreviewUndelete(_)
+            | Self::Undelete(_)
+            | Self::SetBucket(_)
+            | Self::DeleteBucket(_) => Level::SELF_SERVICE,
+            _ => Level::PORTAL,
+        }
+    }
+
     /// The name of the call in logs and in a tenant's history.
     pub fn name(&self) -> &'static str {
         self.rule().0
@@ -60,7 +92,15 @@ impl Call {
             Self::History(_) => ("history", Member, false),
             Self::Restores(_) => ("restores", Member, false),
             Self::Freeze(_) => ("freeze", Member, true),
+            Self::Bucket(_) => ("bucket", Member, false),
             Self::CreateBucket(_) => ("create-bucket", Administrator, true),
+            Self::SetBucket(set) if set.new.is_some() => ("create-bucket", Administrator, true),
+            Self::SetBucket(_) => ("set-bucket", Administrator, true),
+            Self::DeleteBucket(_) => ("delete-bucket", Administrator, true),
+            Self::FindFiles(_) => ("find-files", Administrator, false),
+            Self::Versions(_) => ("versions", Administrator, false),
+            Self::PreviewUndelete(_) => ("preview-undelete", Administrator, false),
+            Self::Undelete(_) => ("undelete", Administrator, true),
             Self::EnableVersioning(_) => ("enable-versioning", Administrator, true),
             Self::CreateKey(_) => ("create-key", Administrator, true),
             Self::ReplaceKey(_) => ("replace-key", Administrator, true),
@@ -126,14 +166,16 @@ impl PortalSession {
     /// # Errors
     ///
     /// `BadToken`.
-    pub fn check_new(&self, now_ms: u64) -> Result<(), PortalRefusal> {
+    pub fn check_new(&self, now_ms: u64, level: Level) -> Result<(), PortalRefusal> {
         let latest_ms = now_ms.saturating_add(CLOCK_LEAD_MS_MAX);
-        if !(now_ms.saturating_sub(TOKEN_AGE_MS_MAX)..=latest_ms).contains(&self.issued_ms)
+        let age_ms_max = token_age_ms_max(level);
+        if !(now_ms.saturating_sub(age_ms_max)..=latest_ms).contains(&self.issued_ms)
             || self.expires_ms > latest_ms.saturating_add(TICKET_MS)
         {
-            return Err(PortalProblem::BadToken.because(
-                "the ID token was not issued in the last 5 minutes: sign in again, or have the clocks checked",
-            ));
+            return Err(PortalProblem::BadToken.because(format!(
+                "the ID token was not issued in the last {} minutes: sign in again, or have the clocks checked",
+                age_ms_max / 60_000
+            )));
         }
         let fits = |text: &str| (1..=FIELD_BYTES_MAX).contains(&text.len());
         if self.token_hash.len() != 32 || !self.account.iter().any(|it| fits(&it.issuer) && fits(&it.subject))
@@ -148,10 +190,10 @@ impl PortalSession {
 
 impl PortalRestore {
     /// The restore of a tenant. It never undoes a lock, and never deletes a bucket.
-    pub fn of(&self, tenant: &str, level: crate::Level) -> Restore {
+    pub fn of(&self, tenant: &str, level: Level) -> Restore {
         let Self { bucket, as_of_ms, removes_newer, into, .. } = self.clone();
         let (bucket, path) =
-            bucket.split_once('/').filter(|_| level >= crate::Level::HISTORIES).unwrap_or((&bucket, ""));
+            bucket.split_once('/').filter(|_| level >= Level::HISTORIES).unwrap_or((&bucket, ""));
         Restore {
             tenant: tenant.to_owned(),
             bucket: bucket.to_owned(),
@@ -179,6 +221,18 @@ pub fn check_person(name: &str, role: PortalRole) -> Result<(), InvalidInput> {
     }
     if role == PortalRole::Unspecified {
         return Err(InvalidInput::new("the role is missing: choose member or administrator"));
+    }
+    Ok(())
+}
+
+/// Checks that a new person's name cannot be taken for that of an operator. Stored names may be older than this rule.
+///
+/// # Errors
+///
+/// When it can.
+pub fn check_new_name(name: &str) -> Result<(), InvalidInput> {
+    if name.trim_start().starts_with("operator/") {
+        return Err(InvalidInput::new("a person's name must not begin with \"operator/\""));
     }
     Ok(())
 }
@@ -255,6 +309,7 @@ impl From<Failure> for PortalRefusal {
     fn from(failure: Failure) -> Self {
         let problem = match failure.code {
             ErrorCode::InvalidRequest | ErrorCode::WrongBucketState => PortalProblem::Invalid,
+            ErrorCode::NotEmpty | ErrorCode::OpenUploads => PortalProblem::Invalid,
             ErrorCode::NoSuchBucket | ErrorCode::NoSuchAccessKey => PortalProblem::NotFound,
             ErrorCode::AlreadyExists => PortalProblem::AlreadyExists,
             ErrorCode::Locked => PortalProblem::Frozen,

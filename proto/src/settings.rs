@@ -16,6 +16,8 @@ pub enum Setting {
     DefaultEncryption,
     PublicAccessBlock,
     OwnerEnforced,
+    PublicAccess,
+    Website,
 }
 
 impl Bucket {
@@ -47,6 +49,11 @@ impl From<BucketRecord> for Bucket {
             encrypts: settings.encrypts,
             public_access: settings.public_access,
             is_owner_enforced: settings.is_owner_enforced,
+            allows_public: record.allows_public,
+            has_short_name: record.has_short_name,
+            policy: settings.policy,
+            website: settings.website,
+            echoes: settings.echoes,
             ..Self::default()
         }
     }
@@ -68,8 +75,16 @@ impl BucketChange {
             (Setting::DefaultEncryption, then.encrypts != now.encrypts),
             (Setting::PublicAccessBlock, then.public_access != now.public_access),
             (Setting::OwnerEnforced, then.is_owner_enforced != now.is_owner_enforced),
+            (Setting::PublicAccess, then.allows_public != now.allows_public || then.policy != now.policy),
+            (Setting::Website, then.website != now.website),
         ];
         differences.into_iter().filter_map(|(setting, differs)| differs.then_some(setting)).collect()
+    }
+
+    /// The bucket with the settings that it has after the restore.
+    pub fn outcome(&self, keeps_settings: bool) -> Option<&Bucket> {
+        let [first, second] = if keeps_settings { [&self.now, &self.then] } else { [&self.then, &self.now] };
+        first.as_ref().or(second.as_ref())
     }
 
     /// The deleting rules that the bucket had then, and has now. They count from the old times of the restored versions.

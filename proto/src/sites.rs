@@ -23,7 +23,8 @@ pub(crate) fn vault_level(has_newer_field: bool) -> Level {
 
 /// The level of a command that adds these rows.
 pub(crate) fn level_of_rows(added: &[Arrival]) -> Level {
-    vault_level(added.iter().flat_map(|arrival| &arrival.row).any(|row| row.is_missing))
+    let is_newer = |row: &CopyRow| row.is_missing || row.object().s3.iter().any(|facts| facts.is_public);
+    vault_level(added.iter().flat_map(|arrival| &arrival.row).any(is_newer))
 }
 
 impl Collection {
@@ -142,10 +143,15 @@ impl Object {
             .map_or(self.modified_ms, |id| crate::ExtentId(id).granted().as_millis().min(self.modified_ms))
     }
 
-    /// The version without its tags and its lock. No command changes the rest.
+    /// The version without its tags, its ACL and its lock. No command changes the rest.
     #[must_use]
     pub fn constant(&self) -> Self {
-        let facts = S3Facts { tags: Default::default(), lock: None, ..self.s3.clone().unwrap_or_default() };
+        let facts = S3Facts {
+            tags: Default::default(),
+            lock: None,
+            is_public: false,
+            ..self.s3.clone().unwrap_or_default()
+        };
         Self { s3: Some(facts), ..self.clone() }
     }
 }

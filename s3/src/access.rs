@@ -18,6 +18,7 @@ use crate::health::Health;
 use crate::key_cache::KeyCache;
 use crate::key_use::KeyUses;
 use crate::limits::{Limits, RateOwner, Resources};
+use crate::public::{PublicBucket, PublicLookups};
 use crate::ring::KeyRing;
 use crate::seal::KeyId;
 use crate::semaphore::Party;
@@ -43,6 +44,7 @@ struct GatewayState<E: Env> {
     keys: SharedLock<BTreeMap<String, CachedKey>>,
     key_uses: Lock<KeyUses>,
     lookups: Semaphore,
+    public_lookups: PublicLookups,
     buckets: Lock<BucketCache>,
     resources: Resources,
     health: Health,
@@ -87,6 +89,8 @@ pub struct Caller {
     pub(crate) rate_limit: RateLimit,
     /// The secret of the access key has format 2, which proves that the cluster has tenant keys.
     pub(crate) has_tenant_keys: bool,
+    /// The bucket of an anonymous reader.
+    pub public: Option<Arc<PublicBucket>>,
 }
 
 impl<E: Env> Gateway<E> {
@@ -102,6 +106,7 @@ impl<E: Env> Gateway<E> {
             keys,
             key_uses,
             lookups,
+            public_lookups: PublicLookups::default(),
             buckets,
             resources,
             health,
@@ -137,6 +142,14 @@ impl<E: Env> Gateway<E> {
         &self.0.key_uses
     }
 
+    pub(crate) fn public_lookups(&self) -> &PublicLookups {
+        &self.0.public_lookups
+    }
+
+    pub(crate) fn bucket_cache(&self) -> &Lock<BucketCache> {
+        &self.0.buckets
+    }
+
     pub(crate) fn health(&self) -> &Health {
         &self.0.health
     }
@@ -167,42 +180,23 @@ impl<E: Env> Gateway<E> {
         Ok(signer)
     }
 
-    /// A client without a signature may read objects of public buckets, unless their tenant forbids it.
-    ///
-    /// # Errors
-    ///
-    /// `AccessDenied` for any other bucket.
-    pub async fn anonymous_caller(&self, bucket: &str) -> Result<Caller, Error> {
-        let found = bucket.parse().ok().and_then(|name: BucketName| self.0.settings.public.get(&name));
-        let tenant = found.cloned().ok_or_else(|| {
-            Error::new(Code::AccessDenied, "the request is not signed: sign it with an access key")
-        })?;
-        let rights = vec![Right::Read.into()];
-        let grant = Grant { bucket: bucket.to_owned(), rights, ..Default::default() };
-        let caller = Caller {
-            tenant,
-            key: None,
-            grants: vec![grant],
-            rate_limit: RateLimit::default(),
-            has_tenant_keys: false,
-        };
-        let settings = self.context(caller.clone()).settings(&bucket_name(bucket)?).await?;
-        if settings.public_access.is_some_and(|access| access.ignores_lists || access.is_restricted) {
-            let text = "the bucket's public access block forbids requests without a signature";
-            return Err(Error::new(Code::AccessDenied, text));
-        }
-        Ok(Caller { rate_limit: settings.rate_limit.unwrap_or_default(), ..caller })
-    }
-
     /// Asks the cluster on behalf of a client that is not authenticated. Only a few such queries run at a time.
     pub(crate) async fn look_up<T: Send>(
         &self,
         query: impl Future<Output = Result<T, Error>> + Send,
     ) -> Result<T, Error> {
-        let response = async {
+        self.in_time(async {
             let _permit = self.0.lookups.acquire().await;
             query.await
-        };
+        })
+        .await
+    }
+
+    /// Limits the time of a query for a client that is not authenticated, with its time in a queue.
+    pub(crate) async fn in_time<T: Send>(
+        &self,
+        response: impl Future<Output = Result<T, Error>> + Send,
+    ) -> Result<T, Error> {
         let late =
             |_| Err(Error::new(Code::SlowDown, "the metadata service is not responding: try again later"));
         self.env().clock().timeout(LOOKUP_TIMEOUT, response).await.unwrap_or_else(late)
@@ -257,6 +251,7 @@ impl<E: Env> Gateway<E> {
             grants: key.grants,
             rate_limit,
             has_tenant_keys,
+            public: None,
         };
         Ok(Signer { caller, secret, expires_ms: key.expires_ms })
     }
@@ -270,6 +265,19 @@ impl<E: Env> Gateway<E> {
 }
 
 impl Caller {
+    /// A reader without a signature. [`public`](crate::public) decides on each object and listing.
+    pub(crate) fn anonymous(public: PublicBucket) -> Self {
+        let rights = vec![Right::Read.into(), Right::List.into()];
+        Self {
+            tenant: public.tenant.clone(),
+            key: None,
+            grants: vec![Grant { bucket: public.settings.name.clone(), rights, ..Default::default() }],
+            rate_limit: public.settings.rate_limit.unwrap_or_default(),
+            has_tenant_keys: false,
+            public: Some(Arc::new(public)),
+        }
+    }
+
     pub(crate) fn party(&self) -> Party {
         if self.key.is_some() { Party::Tenant(self.tenant.clone()) } else { Party::Anonymous }
     }
@@ -307,6 +315,7 @@ impl Caller {
             Right::Configure => "create, delete or configure",
             Right::Lock => "lock objects in",
             Right::Bypass => "bypass locks in",
+            Right::DeleteVersions => "delete versions from",
         };
         let scope = if prefix.is_empty() { String::new() } else { format!(" at {}", quoted(prefix)) };
         let text = format!(
@@ -361,16 +370,12 @@ impl<E: Env> RequestContext<E> {
         self.gateway.0.cluster.now()
     }
 
-    pub(crate) fn bucket_cache(&self) -> &Lock<BucketCache> {
-        &self.gateway.0.buckets
-    }
-
     pub(crate) fn limits(&self) -> &Limits {
         &self.gateway.0.settings.limits
     }
 
-    /// Whether everyone may read the objects of this bucket.
-    pub(crate) fn is_public(&self, bucket: &str) -> bool {
+    /// Whether this gateway's setting `public` names the bucket.
+    pub(crate) fn is_open_here(&self, bucket: &str) -> bool {
         let public = &self.gateway.0.settings.public;
         bucket.parse().is_ok_and(|name: BucketName| public.get(&name) == Some(&self.caller.tenant))
     }
@@ -430,7 +435,14 @@ mod tests {
         let grants =
             vec![grant("backup", "2026/", &[Right::Read, Right::Write]), grant("", "", &[Right::List])];
         let (tenant, key) = ("dijon".parse().unwrap(), Some("AKIA".into()));
-        let caller = Caller { tenant, key, grants, rate_limit: RateLimit::default(), has_tenant_keys: true };
+        let caller = Caller {
+            tenant,
+            key,
+            grants,
+            rate_limit: RateLimit::default(),
+            has_tenant_keys: true,
+            public: None,
+        };
         let [backup, other] = ["backup", "other"].map(|name| name.parse().unwrap());
         for (right, bucket, key, is_allowed) in [
             (Right::Write, &backup, "2026/a", true),

@@ -1,9 +1,12 @@
-//! Access control lists. Only one list exists here: the tenant may do everything. Requests for lists that change nothing are accepted.
+//! Access control lists. An object is `private` or `public-read`. A bucket has no list of its own: its tenant may do everything.
 
 use env::Env;
+use proto::wire::{Bucket, Right};
 
 use crate::access::RequestContext;
 use crate::error::{Code, Error};
+use crate::get::{GetRequest, Head, missing};
+use crate::policy::{is_opened_by_operator, opened_by_operator};
 
 /// The access control list that a request asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,33 +29,108 @@ pub enum AclGrant {
 }
 
 impl Acl {
-    fn changes_nothing(&self, tenant: &str, is_public: bool) -> bool {
-        let is_canned_kept = match self.canned.as_deref() {
-            None | Some("" | "private" | "bucket-owner-full-control" | "bucket-owner-read") => true,
-            Some("public-read") => is_public,
-            Some(_) => false,
+    /// Whether the list lets everyone read. Any other grant to others is refused.
+    fn is_public(&self, tenant: &str) -> Result<bool, Error> {
+        let canned = match self.canned.as_deref() {
+            None | Some("" | "private" | "bucket-owner-full-control" | "bucket-owner-read") => Some(false),
+            Some("public-read") => Some(true),
+            Some(_) => None,
         };
-        let is_kept = |grant: &AclGrant| match grant {
-            AclGrant::Account(id) => id == tenant,
-            AclGrant::PublicRead => is_public,
-            AclGrant::Other => false,
+        let of_grant = |grant: &AclGrant| match grant {
+            AclGrant::Account(id) if id == tenant => Some(false),
+            AclGrant::PublicRead => Some(true),
+            _ => None,
         };
-        is_canned_kept && self.grants.iter().all(is_kept)
+        let all = self.grants.iter().map(of_grant).chain([canned]).try_fold(false, |any, it| Some(any | it?));
+        all.ok_or_else(|| {
+            unsupported(
+                "only the ACLs private and public-read are supported: give other accounts an access key",
+            )
+        })
     }
 }
 
+fn unsupported(text: impl Into<String>) -> Error {
+    Error::new(Code::AccessControlListNotSupported, text)
+}
+
+/// Whether a version stores a requested `public-read`. A bucket that an operator has opened as a whole needs no stored ACL.
+fn stores_public(bucket: &Bucket) -> Result<bool, Error> {
+    match bucket.check_public_acl() {
+        Ok(()) => Ok(true),
+        Err(refusal) if bucket.public_access.is_some_and(|block| block.blocks_lists) => {
+            Err(Error::new(Code::AccessDenied, refusal.message))
+        }
+        Err(_) if bucket.is_open_at_gateway => Ok(false),
+        Err(refusal) => Err(unsupported(refusal.message)),
+    }
+}
+
+/// Whether a policy or an operator has opened the version, whatever its ACL is.
+fn is_covered(bucket: &Bucket, request: &GetRequest, head: &Head) -> bool {
+    (request.version == 0 || head.object.is_latest) && bucket.exposure().covers(request.key.as_bytes())
+}
+
 impl<E: Env> RequestContext<E> {
-    /// Checks that a list for this bucket or one of its objects grants nothing that is not granted already.
+    /// Checks the list of a new object, and returns whether the object stores `public-read`. Clients send `private` by habit, so
+    /// it is accepted even where a policy makes the object public.
+    ///
+    /// # Errors
+    ///
+    /// `AccessControlListNotSupported`; `AccessDenied` for a bucket that blocks public ACLs.
+    pub async fn check_new_acl(&self, bucket: &str, acl: &Acl) -> Result<bool, Error> {
+        Ok(acl.is_public(self.caller.tenant.as_str())?
+            && stores_public(&Box::pin(self.head_bucket(bucket)).await?)?)
+    }
+
+    /// Checks that a list for a bucket grants nothing that is not granted already.
     ///
     /// # Errors
     ///
     /// `AccessControlListNotSupported`.
-    pub fn check_acl(&self, bucket: &str, acl: &Acl) -> Result<(), Error> {
-        if acl.changes_nothing(self.caller.tenant.as_str(), self.is_public(bucket)) {
+    pub fn check_bucket_acl(&self, bucket: &str, acl: &Acl) -> Result<(), Error> {
+        if acl.is_public(self.caller.tenant.as_str())? && !self.is_open_here(bucket) {
+            return Err(unsupported(
+                "a bucket cannot have a public ACL: use a bucket policy, or ACLs for its objects",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Whether a version is public, by its ACL or otherwise. An older version with `public-read` is served once it is current.
+    ///
+    /// # Errors
+    ///
+    /// `NoSuchKey`, `NoSuchVersion`, `AccessDenied`.
+    pub async fn is_object_public(&self, bucket: &str, request: &GetRequest) -> Result<bool, Error> {
+        let head = self.describe(bucket, request).await?;
+        let settings = self.head_bucket(bucket).await?;
+        Ok(is_covered(&settings, request, &head) || head.object.facts.is_public && settings.exposure().by_acl)
+    }
+
+    /// Replaces the list of a version.
+    ///
+    /// # Errors
+    ///
+    /// As [`check_new_acl`](Self::check_new_acl); `AccessControlListNotSupported` for `private` if the object would stay public.
+    pub async fn put_object_acl(&self, bucket: &str, request: &GetRequest, acl: &Acl) -> Result<(), Error> {
+        let wants_public = acl.is_public(self.caller.tenant.as_str())?;
+        let head = self.describe(bucket, request).await?;
+        let settings = self.head_bucket(bucket).await?;
+        if !wants_public && is_covered(&settings, request, &head) {
+            return Err(if is_opened_by_operator(&settings) {
+                opened_by_operator(Code::AccessControlListNotSupported)
+            } else {
+                unsupported("the bucket's policy keeps this object public: narrow or remove the policy first")
+            });
+        }
+        let is_public = wants_public && stores_public(&settings)?;
+        if is_public == head.object.facts.is_public || wants_public && !is_public {
             return Ok(());
         }
-        let text = "ACLs that grant access to others are not supported: ask an operator for an access key or a public bucket";
-        Err(Error::new(Code::AccessControlListNotSupported, text))
+        let bucket = self.bucket(Right::Write, bucket, request.key.as_bytes())?;
+        let set = bucket.set_public(&request.key, request.version, is_public).await;
+        set.map_err(|error| missing(error.into(), request.version))
     }
 
     /// Checks the account that a request expects to own its bucket.
@@ -75,23 +153,22 @@ impl<E: Env> RequestContext<E> {
 mod tests {
     use super::*;
 
-    /// A list is accepted only if it grants nothing new.
+    /// A list is private or public, and any other grant is refused.
     #[test]
-    fn lists_grant_nothing() {
+    fn lists_have_two_meanings() {
         let canned = |name: &str| Acl { canned: Some(name.to_owned()), grants: Vec::new() };
-        let granting = |grant| Acl { canned: None, grants: vec![grant] };
-        for (acl, when_private, when_public) in [
-            (Acl::default(), true, true),
-            (canned("private"), true, true),
-            (canned("public-read"), false, true),
-            (canned("public-read-write"), false, false),
-            (granting(AclGrant::Account("dijon".into())), true, true),
-            (granting(AclGrant::Account("beaune".into())), false, false),
-            (granting(AclGrant::PublicRead), false, true),
-            (granting(AclGrant::Other), false, false),
+        let granting = |grant| Acl { canned: None, grants: vec![AclGrant::Account("dijon".into()), grant] };
+        for (acl, expected) in [
+            (Acl::default(), Some(false)),
+            (canned("private"), Some(false)),
+            (canned("public-read"), Some(true)),
+            (canned("public-read-write"), None),
+            (granting(AclGrant::Account("dijon".into())), Some(false)),
+            (granting(AclGrant::Account("beaune".into())), None),
+            (granting(AclGrant::PublicRead), Some(true)),
+            (granting(AclGrant::Other), None),
         ] {
-            let found = [false, true].map(|is_public| acl.changes_nothing("dijon", is_public));
-            assert_eq!(found, [when_private, when_public], "{acl:?}");
+            assert_eq!(acl.is_public("dijon").ok(), expected, "{acl:?}");
         }
     }
 }

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use env::{Clock, Env, Monotonic};
 use proto::limits::BUCKET_TAGS_MAX;
 use proto::wire::{Bucket, Right, SetBucket, Tags, Versioning};
 use proto::{BucketName, TenantName};
 
-use crate::access::{CACHE_TTL, RequestContext, bucket_name};
+use crate::access::{CACHE_TTL, Gateway, RequestContext, bucket_name};
 use crate::error::{Code, Error};
 use crate::put::check_tags;
 
@@ -18,6 +18,23 @@ const BUCKETS_MAX: usize = 10_000;
 
 /// Settings of buckets, each with the time at which they were read.
 pub(crate) type BucketCache = BTreeMap<(TenantName, BucketName), (Monotonic, Arc<Bucket>)>;
+
+/// The names of the options that have no effect, and that clients read back.
+pub mod echo {
+    /// `LocationConstraint`.
+    pub const REGION: &str = "region";
+    /// `BucketKeyEnabled`.
+    pub const BUCKET_KEY: &str = "bucket-key";
+    /// `MfaDelete`.
+    pub const MFA_DELETE: &str = "mfa-delete";
+    /// The bucket has a public access block, which may block nothing.
+    pub const ACCESS_BLOCK: &str = "access-block";
+
+    /// Sets an option, or removes it.
+    pub fn set(name: &str, value: Option<impl ToString>) -> std::collections::BTreeMap<String, String> {
+        [(name.to_owned(), value.map(|value| value.to_string()).unwrap_or_default())].into()
+    }
+}
 
 /// The settings that a request gives a new bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,6 +45,31 @@ pub struct NewBucket {
     pub is_owner_enforced: bool,
     /// Its tags.
     pub tags: BTreeMap<String, String>,
+    /// The region that the bucket reports. A bucket that exists keeps its own.
+    pub region: Option<String>,
+}
+
+impl<E: Env> Gateway<E> {
+    /// The settings of a bucket, from the cache if they are there.
+    pub(crate) async fn bucket_settings(
+        &self,
+        tenant: &TenantName,
+        name: &BucketName,
+    ) -> Result<Arc<Bucket>, Error> {
+        let (id, now) = ((tenant.clone(), name.clone()), self.env().clock().now());
+        if let Some((since, known)) = self.bucket_cache().lock().get(&id)
+            && now.since(*since) < CACHE_TTL
+        {
+            return Ok(known.clone());
+        }
+        let found = Arc::new(self.cluster().tenant(tenant.clone()).bucket(name.clone()).settings().await?);
+        let mut buckets = self.bucket_cache().lock();
+        if buckets.len() >= BUCKETS_MAX {
+            buckets.clear();
+        }
+        buckets.insert(id, (now, found.clone()));
+        Ok(found)
+    }
 }
 
 impl<E: Env> RequestContext<E> {
@@ -38,9 +80,10 @@ impl<E: Env> RequestContext<E> {
     ///
     /// `BucketAlreadyOwnedByYou` when the existing bucket lacks the lock or has other tags; `AccessDenied`, `InvalidBucketName`.
     pub async fn ensure_bucket(&self, name: &str, new: NewBucket) -> Result<(), Error> {
-        let NewBucket { with_lock, is_owner_enforced, tags } = new;
+        let NewBucket { with_lock, is_owner_enforced, tags, mut region } = new;
         check_tags(&tags, BUCKET_TAGS_MAX)?;
         if let Err(error) = self.create_bucket(name, with_lock).await {
+            region = None;
             let may_exist = [Code::BucketAlreadyOwnedByYou, Code::AccessDenied, Code::InvalidBucketName];
             let found =
                 if may_exist.contains(&error.code) { self.head_bucket(name).await.ok() } else { None };
@@ -53,6 +96,7 @@ impl<E: Env> RequestContext<E> {
         let set = SetBucket {
             is_owner_enforced: is_owner_enforced.then_some(true),
             tags: (!tags.is_empty()).then_some(Tags { tags }),
+            echoes: region.map(|region| echo::set(echo::REGION, Some(region))).unwrap_or_default(),
             ..Default::default()
         };
         if set == SetBucket::default() { Ok(()) } else { self.set_bucket(name, set).await }
@@ -94,9 +138,11 @@ impl<E: Env> RequestContext<E> {
     ///
     /// `NoSuchBucket`, `AccessDenied`.
     pub async fn head_bucket(&self, name: &str) -> Result<Bucket, Error> {
-        let name = bucket_name(name)?;
-        self.caller.check_bucket(&name)?;
-        Ok(self.tenant().bucket(name).settings().await?)
+        let parsed = bucket_name(name)?;
+        self.caller.check_bucket(&parsed)?;
+        let mut bucket = self.tenant().bucket(parsed).settings().await?;
+        bucket.is_open_at_gateway |= self.is_open_here(name);
+        Ok(bucket)
     }
 
     /// Changes the settings that `set` contains.
@@ -107,6 +153,11 @@ impl<E: Env> RequestContext<E> {
     pub async fn set_bucket(&self, name: &str, set: SetBucket) -> Result<(), Error> {
         let name = bucket_name(name)?;
         self.caller.may(Right::Configure, &name, b"")?;
+        self.change_bucket(name, set).await
+    }
+
+    /// The caller has checked the client's rights.
+    pub(crate) async fn change_bucket(&self, name: BucketName, set: SetBucket) -> Result<(), Error> {
         let suspends = set.versioning == Some(Versioning::Suspended.into());
         let set = self.tenant().bucket(name.clone()).set(set).await;
         self.forget_settings(&name);
@@ -122,7 +173,7 @@ impl<E: Env> RequestContext<E> {
 
     /// Makes the next call of [`settings`](Self::settings) ask the cluster.
     pub(crate) fn forget_settings(&self, name: &BucketName) {
-        self.buckets().remove(&(self.caller.tenant.clone(), name.clone()));
+        self.gateway().bucket_cache().lock().remove(&(self.caller.tenant.clone(), name.clone()));
     }
 
     /// Whether the cluster has refused a plain object because the bucket encrypts by now. The cache then has the new settings.
@@ -140,23 +191,7 @@ impl<E: Env> RequestContext<E> {
     ///
     /// `NoSuchBucket`; when the cluster does not answer.
     pub async fn settings(&self, name: &BucketName) -> Result<Arc<Bucket>, Error> {
-        let (id, now) = ((self.caller.tenant.clone(), name.clone()), self.env().clock().now());
-        if let Some((since, known)) = self.buckets().get(&id)
-            && now.since(*since) < CACHE_TTL
-        {
-            return Ok(known.clone());
-        }
-        let found = Arc::new(self.tenant().bucket(name.clone()).settings().await?);
-        let mut buckets = self.buckets();
-        if buckets.len() >= BUCKETS_MAX {
-            buckets.clear();
-        }
-        buckets.insert(id, (now, found.clone()));
-        Ok(found)
-    }
-
-    fn buckets(&self) -> MutexGuard<'_, BucketCache> {
-        self.bucket_cache().lock()
+        self.gateway().bucket_settings(&self.caller.tenant, name).await
     }
 
     /// The buckets for which the caller's key has grants, by name.

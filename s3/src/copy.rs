@@ -23,7 +23,7 @@ const REDIRECT: &str = "x-amz-website-redirect-location";
 /// The ways in which a copy differs from its source.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CopyOptions {
-    /// The attributes in the request. Lock, encryption, storage class and redirection always count.
+    /// The attributes in the request. Lock, ACL, encryption, storage class and redirection always count.
     pub attributes: Attributes,
     /// Content type, user metadata and headers come from the request instead of the source.
     pub replaces_metadata: bool,
@@ -45,7 +45,7 @@ impl CopyOptions {
             || lock.is_some()
     }
 
-    /// The attributes of the copy. It never inherits a lock or a customer's key.
+    /// The attributes of the copy. It never inherits a lock, an ACL or a customer's key.
     fn merge(&self, source: &S3Object) -> Attributes {
         let (S3Object { info, facts, .. }, mut merged) = (source, self.attributes.clone());
         if !self.replaces_metadata {
@@ -77,8 +77,16 @@ fn stores_key(facts: &S3Facts) -> Option<bool> {
 
 /// The description of a copy that shares the bytes of `source`.
 fn sharing(source: S3Object, attributes: Attributes) -> S3Object {
-    let Attributes { content_type, user_metadata, headers, tags, storage_class, lock, encryption: _ } =
-        attributes;
+    let Attributes {
+        content_type,
+        user_metadata,
+        headers,
+        tags,
+        storage_class,
+        lock,
+        is_public,
+        encryption: _,
+    } = attributes;
     let assumes_plain_bucket = source.facts.encryption.is_none();
     let part_sizes = stored_part_sizes(&source.facts);
     S3Object {
@@ -88,6 +96,7 @@ fn sharing(source: S3Object, attributes: Attributes) -> S3Object {
             tags,
             storage_class,
             lock,
+            is_public,
             assumes_plain_bucket,
             part_sizes,
             ..source.facts

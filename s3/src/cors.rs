@@ -6,7 +6,8 @@
 use env::Env;
 use proto::wire::CorsRule;
 
-use crate::access::{Gateway, bucket_name};
+use crate::access::Gateway;
+use crate::public::PublicName;
 
 /// A cross-origin request, or the request that a preflight describes.
 #[derive(Clone, Copy, Debug)]
@@ -42,17 +43,29 @@ impl<E: Env> Gateway<E> {
     /// The CORS rules of a bucket, which belongs to the tenant of the access key or is public. A preflight usually has no
     /// key. Then the rules of every bucket with this name apply.
     pub async fn cors_rules(&self, key: Option<&str>, bucket: &str, is_preflight: bool) -> Vec<CorsRule> {
+        let Ok(name) = PublicName::parse(bucket) else { return Vec::new() };
         if is_preflight && key.is_none() {
-            let rules = async { Ok(self.cluster().cors_rules(bucket_name(bucket)?.as_str()).await?) };
+            let rules = async { Ok(self.cluster().cors_rules(name.bucket.as_str()).await?) };
             return self.look_up(rules).await.unwrap_or_default();
         }
-        let caller = match key {
-            Some(key) => self.signer(key).await.map(|signer| signer.caller.clone()),
-            None => self.anonymous_caller(bucket).await,
+        let signer = match key {
+            Some(key) => self.signer(key).await.map(|signer| Some(signer.caller.clone())),
+            None => Ok(None),
+        };
+        let caller = match signer.map(|signer| signer.filter(|signer| name.is_of(signer))) {
+            Ok(Some(signer)) => Ok(signer),
+            Ok(None) => self.anonymous_caller(bucket).await,
+            Err(error) => Err(error),
         };
         let Ok(caller) = caller else { return Vec::new() };
+        if let Some(public) = caller.public.as_ref().filter(|public| public.settings.allows_public) {
+            return public.settings.cors.clone();
+        }
         let context = self.context(caller);
-        self.look_up(context.head_bucket(bucket)).await.map(|bucket| bucket.cors).unwrap_or_default()
+        self.look_up(context.head_bucket(name.bucket.as_str()))
+            .await
+            .map(|bucket| bucket.cors)
+            .unwrap_or_default()
     }
 }
 

@@ -116,14 +116,15 @@ impl<E: Env> RequestContext<E> {
         Ok(outcomes)
     }
 
-    /// Deleting a version permanently needs the right `configure`, too, so a stolen backup key cannot destroy older versions.
+    /// Deleting a version permanently needs a right of its own, or `configure`, so a stolen backup key cannot destroy older versions.
     fn deletable(&self, bucket: &BucketName, deletion: &Deletion) -> Result<(ObjectKey, u64), Error> {
         let key: ObjectKey = deletion.key.parse()?;
         let version = versions::parse(deletion.version.as_deref())?;
         self.caller.may(Right::Delete, bucket, key.as_bytes())?;
         if version != 0 {
-            let text = "deleting a version permanently also requires the right `configure`: omit the version ID, or ask an operator";
-            let allowed = self.caller.may(Right::Configure, bucket, key.as_bytes());
+            let text = "deleting a version permanently also requires the right to delete versions: omit the version ID, or use a key with that right";
+            let may = |right| self.caller.may(right, bucket, key.as_bytes());
+            let allowed = may(Right::DeleteVersions).or_else(|_| may(Right::Configure));
             allowed.map_err(|error| Error::new(error.code, text))?;
         }
         Ok((key, version))

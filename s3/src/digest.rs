@@ -149,7 +149,7 @@ fn compare(sums: Sums, kind: ChecksumKind, expected: ExpectedBody) -> Result<S3F
 }
 
 /// The MD5 of a buffer.
-pub(crate) fn md5(bytes: &[u8]) -> Bytes {
+pub fn md5(bytes: &[u8]) -> Bytes {
     Md5::digest(bytes).to_vec().into()
 }
 

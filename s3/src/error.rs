@@ -80,6 +80,8 @@ codes! {
     KeyTooLongError = 400;
     /// A form cannot be parsed.
     MalformedPOSTRequest = 400;
+    /// A bucket policy cannot be parsed, or is outside the supported subset.
+    MalformedPolicy = 400;
     /// A list has too few entries or too many.
     MalformedXML = 400;
     /// A document or the fields of a form are too long.

@@ -299,8 +299,12 @@ impl<E: Env> RequestContext<E> {
         let mut attempts = 0;
         loop {
             let stream = bucket.get_version(&request.key, request.version, GetOptions::default()).await;
-            let mut stream = stream.map_err(|error| missing(error.into(), request.version))?;
-            let head = Head::parse(stream.s3_object().clone(), stream.versioning(), request.version)?;
+            let stream = stream.map_err(|error| missing(error.into(), request.version));
+            let head = stream.as_ref().map_err(Clone::clone).and_then(|stream| {
+                Head::parse(stream.s3_object().clone(), stream.versioning(), request.version)
+            });
+            let head = self.screen(&request, head).await?;
+            let mut stream = stream?;
             let version = head.object.info.version;
             let range = request.select(&head)?;
             let cipher = self.cipher_of(&head.object.facts, request.customer_key.as_ref()).await?;
@@ -352,7 +356,7 @@ impl<E: Env> RequestContext<E> {
     /// `NoSuchKey`, `NoSuchBucket`, `AccessDenied`.
     pub async fn describe(&self, bucket: &str, request: &GetRequest) -> Result<Head, Error> {
         let bucket = self.bucket(Right::Read, bucket, request.key.as_bytes())?;
-        read_head(&bucket, &request.key, request.version).await
+        self.screen(request, read_head(&bucket, &request.key, request.version).await).await
     }
 }
 

@@ -96,9 +96,11 @@ impl<E: Env> Gateway<E> {
                 .filter(|key| key.is_legacy && key.is_retired)
                 .map(|key| key.id.0)
                 .collect();
+            let public_buckets =
+                self.settings().public.iter().map(|(bucket, tenant)| format!("{tenant}/{bucket}")).collect();
             match self
                 .cluster()
-                .ask(ReportSealingKeys { instance, keys: ids.clone(), retired_legacy_keys })
+                .ask(ReportSealingKeys { instance, keys: ids.clone(), retired_legacy_keys, public_buckets })
                 .await
             {
                 Ok(reply) => {

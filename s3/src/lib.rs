@@ -13,7 +13,8 @@
 //! * `limits`, `semaphore`, `rate`: how tenants share a gateway. `health`: whether it can serve.
 //! * [`put`], [`get`], [`copy`], [`delete`], [`uploads`], [`complete`], [`list`], [`versions`], [`buckets`], `locks`: the operations.
 //!   `long`: large objects that come in one request.
-//! * [`acl`], [`cors`], [`expiry`], [`etag`]: further rules of S3.
+//! * [`public`]: readers without a signature. [`policy`], [`acl`]: how tenants publish.
+//! * [`veeam`]: the documents that Veeam reads. [`cors`], [`expiry`], [`etag`]: further rules of S3.
 
 pub mod access;
 pub mod acl;
@@ -38,7 +39,9 @@ mod limits;
 pub mod list;
 mod locks;
 mod md5_lanes;
+pub mod policy;
 pub mod portal;
+pub mod public;
 pub mod put;
 mod rate;
 pub mod ring;
@@ -49,6 +52,7 @@ mod semaphore;
 #[cfg(test)]
 mod tests;
 pub mod uploads;
+pub mod veeam;
 pub mod verify;
 pub mod versions;
 

@@ -26,8 +26,8 @@ const MEMORY_BYTES_MIN: u64 = TRANSFER_BYTES_MAX / 3 * 4;
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 /// The memory that allows one more connection.
 const CONNECTION_BYTES: u64 = 128 << 10;
-/// A tenant whose transfers are this far ahead of its rate begins no further one.
-const DEBT_MAX: Duration = Duration::from_secs(2);
+/// A request waits at most this long for its turn under a rate. Clients and proxies wait half a minute or more.
+const DEBT_MAX: Duration = Duration::from_secs(15);
 /// A transfer with a limited rate moves in pieces of at most this length, so that its pauses are short.
 const PACED_BYTES_MAX: u64 = 64 << 10;
 
@@ -99,28 +99,29 @@ impl<E: Env> Gateway<E> {
 }
 
 impl<E: Env> RequestContext<E> {
-    /// Admits a request, which holds the permit until its response is sent.
+    /// Admits a request, which holds the permit until its response is sent. It first has to wait for the returned time, until its
+    /// turn has come under the tenant's rate.
     ///
     /// # Errors
     ///
-    /// `SlowDown` when the tenant exceeds its rate, or has its share of the requests in progress.
-    pub fn admit(&self) -> Result<Permit, Error> {
-        let (party, now) = (self.caller.party(), self.env().clock().now());
-        if let Some(per_s) = self.caller.rate_limit.requests_per_s {
-            let mut rates = self.resources().rates.lock();
-            let rate = &mut rates.entry(self.caller.rate_owner()).or_default().0;
-            if !rate.debt(per_s, now).is_zero() {
-                let text =
-                    format!("the tenant is limited to {per_s} requests per second: reduce the request rate");
-                return Err(self.gateway().over_limit("request-rate", Code::SlowDown, text));
-            }
-            rate.spend(1, per_s, now);
-        }
-        self.resources().requests.try_take(&party, 1).ok_or_else(|| {
+    /// `SlowDown` when the turn is too far away, or the tenant has its share of the requests in progress.
+    pub fn admit(&self) -> Result<(Permit, Duration), Error> {
+        let permit = self.resources().requests.try_take(&self.caller.party(), 1).ok_or_else(|| {
             let text =
                 "the tenant has reached this gateway's limit of concurrent requests: send fewer at a time";
             self.gateway().over_limit("requests", Code::SlowDown, text)
-        })
+        })?;
+        let Some(per_s) = self.caller.rate_limit.requests_per_s else { return Ok((permit, Duration::ZERO)) };
+        let mut rates = self.resources().rates.lock();
+        let rate = &mut rates.entry(self.caller.rate_owner()).or_default().0;
+        let now = self.env().clock().now();
+        let wait = rate.debt(per_s, now);
+        if wait > DEBT_MAX {
+            let text = format!("the tenant is limited to {per_s} requests per second: send fewer at a time");
+            return Err(self.gateway().over_limit("request-rate", Code::SlowDown, text));
+        }
+        rate.spend(1, per_s, now);
+        Ok((permit, wait))
     }
 
     /// Waits until the request may keep this many bytes in memory.

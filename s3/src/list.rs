@@ -58,6 +58,10 @@ impl<E: Env> RequestContext<E> {
     ///
     /// `NoSuchBucket`, `AccessDenied`.
     pub async fn list(&self, bucket: &str, request: ListRequest) -> Result<S3ObjectPage, Error> {
+        self.screen_listing(&request.prefix.clone(), self.read_page(bucket, request)).await
+    }
+
+    async fn read_page(&self, bucket: &str, request: ListRequest) -> Result<S3ObjectPage, Error> {
         let bucket = self.bucket(Right::List, bucket, &request.prefix)?;
         let Some((token, entries)) = request.start() else {
             // A missing bucket is an error even for an empty page.
@@ -83,6 +87,7 @@ impl<E: Env> RequestContext<E> {
         request: ListRequest,
         after_upload: Bytes,
     ) -> Result<UploadsPage, Error> {
+        self.check_signed()?;
         let bucket = self.bucket(Right::List, bucket, &request.prefix)?;
         let mut page = UploadsPage::default();
         let Some((after_key, entries)) = request.start() else {

@@ -63,14 +63,25 @@ pub struct Attributes {
     pub encryption: SseMode,
     /// The retention and legal hold that the request asks for.
     pub lock: Option<Lock>,
+    /// The object has the ACL `public-read`.
+    pub is_public: bool,
 }
 
 impl Attributes {
     /// An upload of an object with these attributes.
     fn upload(self, data_key: Option<&DataKey>) -> CreateUpload {
-        let Self { content_type, user_metadata, headers, tags, storage_class, lock, encryption: _ } = self;
+        let Self {
+            content_type,
+            user_metadata,
+            headers,
+            tags,
+            storage_class,
+            lock,
+            is_public,
+            encryption: _,
+        } = self;
         let encryption = data_key.map(|data_key| data_key.encryption.clone());
-        let facts = S3Facts { headers, tags, storage_class, lock, ..encrypted(encryption) };
+        let facts = S3Facts { headers, tags, storage_class, lock, is_public, ..encrypted(encryption) };
         CreateUpload { content_type, user_metadata, s3: Some(facts), ..Default::default() }
     }
 }
@@ -196,14 +207,15 @@ impl<E: Env> RequestContext<E> {
         expected: ExpectedBody,
     ) -> Result<PutResult, Error> {
         let data_key = self.new_data_key(bucket.name(), &attributes.encryption).await?;
-        let Attributes { content_type, user_metadata, headers, tags, storage_class, lock, .. } = attributes;
+        let Attributes { content_type, user_metadata, headers, tags, storage_class, lock, is_public, .. } =
+            attributes;
         let size_hint = expected.size.or(expected.size_max.filter(|bytes| *bytes < BOUND_AS_HINT_MAX));
         let (source, sums) = digested(self.gateway(), source, expected);
         let (source, size_hint) = Encrypted::new(source, data_key.as_ref(), 0, size_hint);
         let options =
             PutOptions { content_type, user_metadata, precondition: *precondition, size_hint, timeout: None };
         let encryption = data_key.as_ref().map(|data_key| data_key.encryption.clone());
-        let known = S3Facts { headers, tags, storage_class, lock, ..encrypted(encryption) };
+        let known = S3Facts { headers, tags, storage_class, lock, is_public, ..encrypted(encryption) };
         let mut kept = S3Facts::default();
         let facts = async {
             let S3Facts { md5, checksum_kind, checksum, .. } = sums.await?;

@@ -80,6 +80,7 @@ impl<E: Env> RequestContext<E> {
         request: ListRequest,
         mut after_version: u64,
     ) -> Result<client::VersionsPage, Error> {
+        self.check_signed()?;
         let bucket = self.bucket(proto::wire::Right::List, bucket, &request.prefix)?;
         let Some((after_key, limit)) = request.start() else {
             bucket.settings().await?;

@@ -27,6 +27,7 @@ class Journey:
         for name, content in FILES.items():
             program.put_object(Bucket=BUCKET, Key=name, Body=content)
         self.look_around()
+        self.bring_back_a_file(program)
 
         intact = moment()
         for name in [*FILES, "LISEZ-MOI.txt"]:
@@ -94,6 +95,28 @@ class Journey:
         self.go("Create the invitation", "Créer l’invitation", audit="invited")
         self.go("People", "Personnes", audit="people")
         self.go("Remove Dominique", "Retirer Dominique", audit="remove-person")
+
+    def bring_back_a_file(self, program):
+        """It takes three clicks from the overview."""
+        name = list(FILES)[1]
+        program.delete_object(Bucket=BUCKET, Key=name)
+        self.go("Overview", "Vue d’ensemble")
+        self.browser.fill("q", "etat civil")
+        self.go("Search", "Rechercher", audit="files")
+        self.go("registre-1.pdf", "registre-1.pdf", audit="versions")
+        self.go("Restore", "Restaurer")
+        self.assert_shown("The file is restored", "Le fichier est restauré")
+        self.assertEqual(program.get_object(Bucket=BUCKET, Key=name)["Body"].read(), FILES[name])
+
+        program.delete_object(Bucket=BUCKET, Key=name)
+        self.go("Lost files", "Fichiers perdus")
+        self.go("Restore the folder", "Restaurer le dossier", audit="folder")
+        self.go("Restore these files", "Restaurer ces fichiers")
+        self.go("Buckets", "Compartiments")
+        self.go("Settings", "Réglages")
+        self.browser.fill("public-nobody", Keys.UP)
+        self.browser.audit("settings")
+        self.go("Delete this bucket", "Supprimer ce compartiment", audit="delete-bucket")
 
     def restore(self, intact):
         self.go("Prepare a restore", "Préparer une restauration", audit="restore")

@@ -11,7 +11,7 @@ from botocore.exceptions import ClientError
 from harness import GATEWAYS, eventually, s3, site
 from wire import MEDIA_TYPE, Person, every_call, fate, sign_in, token
 
-OF_MEMBERS = {"overview", "usage", "buckets", "keys", "people", "history", "restores", "freeze"}
+OF_MEMBERS = {"overview", "usage", "bucket", "buckets", "keys", "people", "history", "restores", "freeze"}
 
 
 def audit(tenant):
@@ -56,7 +56,7 @@ class Calls(unittest.TestCase):
         site().clusterctl("thaw", chief.tenant)
         for name, arguments in calls.items():
             chief.does(**{name: arguments})
-        acts = "create-bucket enable-versioning create-key replace-key remove-key invite remove-person export-usage freeze restore".split()
+        acts = "undelete set-bucket create-bucket delete-bucket enable-versioning create-key replace-key remove-key invite remove-person export-usage freeze restore".split()
         records = audit(chief.tenant)
         for act, record in zip(acts, records[-len(acts) :]):
             self.assertRegex(record["detail"], f'^"Camille Lefèvre" \\(subject "{chief.subject}" .*: {act}')
@@ -74,11 +74,11 @@ class Calls(unittest.TestCase):
         stranger.does(freeze={})
         self.assertEqual(stranger.tries(start_restore=calls["start_restore"]), "NOT_FOUND")
         site().clusterctl("thaw", stranger.tenant)
-        for name in ["enable_versioning", "replace_key", "remove_key", "remove_person", "preview_restore"]:
+        for name in ["bucket", "versions", "undelete", "set_bucket", "enable_versioning", "replace_key", "remove_key", "remove_person", "preview_restore"]:
             self.assertEqual(stranger.tries(**{name: calls[name]}), "NOT_FOUND", name)
         self.assertEqual(holdings(chief), before)
         restore(chief, into="copy", **calls["start_restore"])
-        for name in OF_MEMBERS:
+        for name in OF_MEMBERS - {"bucket"}:
             self.assertNotRegex(str(stranger.does(**{name: {}})), f"{chief.tenant}|{chief.subject}|'copy'", name)
 
     def test_a_person_has_a_role_in_each_tenant(self):

@@ -1,5 +1,6 @@
 """The effects of the forms, their limits, and the handling of hostile text."""
 
+import concurrent.futures
 import csv
 import io
 import json
@@ -147,10 +148,11 @@ class Forms(unittest.TestCase):
         program.delete_object(Bucket="files", Key="a")
         self.person.post("emergency/preview", **before, mode="keep").expect(text="by their age: files.")
 
-    def test_a_form_works_once(self):
+    def test_a_double_click_makes_one_key_and_shows_its_secret(self):
         form = {**self.person.get("keys/new").fields, "description": "only once"}
-        self.person.post("keys/new", **form).expect()
-        self.person.post("keys/new", **form).expect(409, "sent already")
+        with concurrent.futures.ThreadPoolExecutor(2) as pool:
+            secrets = set(pool.map(lambda _: self.person.post("keys/new", **form).expect().fields["secret"], range(2)))
+        self.assertEqual(len(secrets), 1)
         self.assertEqual(sum("keys/remove" in link for link in self.person.get("keys").links), 1)
 
     def test_forms_are_limited_but_a_freeze_passes(self):

@@ -5,10 +5,10 @@ import pathlib
 import re
 import unittest
 
-from harness import eventually, moment, site
+from harness import eventually, moment, s3, site
 from visitor import SESSION, Visitor
 
-MEMBERS_PAGES = ["", "export", "buckets", "keys", "people", "history", "emergency", "emergency/freeze"]
+MEMBERS_PAGES = ["", "export", "files", "buckets", "keys", "people", "history", "emergency", "emergency/freeze"]
 FREEZE = "emergency/freeze"
 
 
@@ -19,18 +19,33 @@ class Town:
         self.name = site().new_tenant()
         self.administrator = Visitor.invited(self.name, "administrator")
         self.administrator.new_bucket()
-        self.key = key = self.administrator.new_key()["key-id"]
+        made = self.administrator.new_key()
+        self.key = key = made["key-id"]
+        program = s3(key, made["secret"])
+        for name in ["a", "b"]:
+            program.put_object(Bucket="files", Key=name)
+            program.delete_object(Bucket="files", Key=name)
+        lost = "files/versions?bucket=files&key=61"
+        version = re.search(r'name="version" value="(\d+)', self.administrator.get(lost).body)[1]
         person = site().invite(self.name, "Invited", "member")["id"]
         restore = {**moment(), "bucket": "files", "mode": "keep"}
         self.administrators_pages = [
             *["buckets/new", "buckets/versioning?name=files", "keys/new", f"keys/replace?id={key}", f"keys/remove?id={key}"],
             *["people/invite", f"people/remove?id={person}", "emergency/preview", "emergency/restore"],
+            *[f"buckets/{page}?name=files" for page in ["settings", "keep", "cors", "public", "delete"]],
+            *[lost, "files/folder?bucket=files"],
         ]
         self.pages = MEMBERS_PAGES + self.administrators_pages
         self.forms = {
             "export": {"by": "bucket"},
             "buckets/new": {"name": "second", "protection": "lock"},
+            "buckets/delete": {"name": "second"},
+            "files/versions": {"bucket": "files", "key": "61", "version": version},
+            "files/folder": {"bucket": "files"},
             "buckets/versioning": {"name": "files"},
+            "buckets/keep": {"name": "files", "keep": "90"},
+            "buckets/cors": {"name": "files", "origins": "*"},
+            "buckets/public": {"name": "files", "public": "programs"},
             "keys/new": {"description": "second", "access": "read", "days": 1},
             "keys/replace": {"id": key, "days": 365},
             "keys/remove": {"id": key},

@@ -79,6 +79,30 @@ class SignIn(unittest.TestCase):
         invited.accept(link).expect(text="Dominique Member")
         self.assert_refused(stranger, stranger.accept(link), 403)
 
+    def test_a_failed_sign_in_has_a_way_out(self):
+        link = self.member.post("people/invite", name="Dominique", role="member").fields["link"]
+        visitor = Visitor(self.member.tenant)
+        self.assertIn("id_token_hint", visitor.sign_in().expect(403, "Use another account").link(ISSUER))
+        request, _ = visitor.authorize(visitor.get(link).link("invitation="))
+        cancelled = visitor.get(f"/callback?state={request['state']}&error=access_denied").expect(401)
+        visitor.accept(cancelled.link("/invitation?code=")).expect(text="Dominique Member")
+        self.member.get("people").expect(text=f"{visitor.account}@example.org")
+
+    def test_two_tabs_and_the_back_button_lose_nothing(self):
+        form = self.member.get("emergency/freeze").fields
+        callbacks = [self.member.authorize()[1] for _ in range(2)]
+        for callback in [*callbacks, callbacks[0]]:
+            self.member.get(callback).expect(text="Overview")
+        self.member.post("emergency/freeze", **form).expect(303)
+
+    def test_a_sign_out_always_reaches_the_provider(self):
+        second_click, after_restart = self.member.copy(), self.member.copy()
+        for visitor in [self.member, second_click]:
+            self.assertIn("id_token_hint", query(visitor.post("/sign-out").expect().link(ISSUER)))
+        site().start_portal()
+        after_restart.post("/sign-out", headers={"Origin": "https://other.example"}).expect(401)
+        self.assertIn("client_id", query(after_restart.post("/sign-out").expect().link(ISSUER)))
+
     def test_cookies_and_pages_are_protected(self):
         visitor = self.browser()
         for page in [visitor.send("GET", url) for url in [visitor.authorize()[1], "/sign-in", "/invitation?code=a", "keys?lang=fr", "/no?lang=en"]]:
@@ -118,7 +142,8 @@ class SignIn(unittest.TestCase):
         forged = SigningKey("RS256", self.key.id).token(claims(visitor.account))
         for user_info in [forged, self.key.token(claims("another account")), json.dumps(claims(visitor.account))]:
             (site().dir / "next-userinfo").write_text(user_info)
-            self.assert_refused(visitor, visitor.sign_in())
+            # The user info is only shown, so the sign-in goes on without it.
+            self.assertNotIn("Account:", visitor.sign_in().expect().text)
         self.test_a_code_works_only_in_the_browser_that_asked_for_it()
 
         request, callback = visitor.authorize()

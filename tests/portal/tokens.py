@@ -41,7 +41,8 @@ class Tokens(unittest.TestCase):
             "empty": "",
             "no JWT": "a.b.c",
             "expired": token(subject, iat=now - 60, exp=now - 1),
-            "old": token(subject, iat=now - 301),
+            "old": token(subject, iat=now - 601),
+            "not valid yet": token(subject, nbf=now + 3600),
             "early": token(subject, iat=now + 3000, exp=now + 3300),
             "another issuer": token(subject, iss=f"{ISSUER}/other"),
             "another audience": token(subject, aud="other"),
@@ -63,6 +64,18 @@ class Tokens(unittest.TestCase):
         self.assertEqual(sign_in(token("other", email=subject, name="Camille Lefèvre")), "NOT_A_MEMBER")
         for key in site().keys.values():
             self.assertEqual(fate(sign_in(key.token(claims(subject)))), "OK")
+
+    def test_the_tokens_of_other_providers_sign_in(self):
+        subject, now = Person().subject, int(time.time())
+        has_factor = lambda **changes: bool(sign_in(token(subject, **changes), gateway=1).has_second_factor)
+        self.assertTrue(has_factor(email=["a@example.org", "b@example.org"], email_verified="true", updated_at="today", phone_number=353))
+        self.assertEqual([has_factor(auth_time=now - hours * 3600) for hours in [1, 720]], [True, False])
+        self.addCleanup(site().start_gateway, 1)
+        site().start_gateway(1, administrator_claim="acrs", administrator_acr=["c1"], trusted_audiences=["other"])
+        entra = dict(iat=now - 300, nbf=now - 300, acr=None, aud=[CLIENT_ID, "other"])
+        self.assertEqual([has_factor(**entra, acrs=contexts) for contexts in [["c2", "c1"], ["c2"], None]], [True, False, False])
+        self.assertFalse(has_factor(acr="c1"))
+        self.assertEqual(sign_in(token(subject, aud="other"), gateway=1), "BAD_TOKEN")
 
     def test_a_token_and_an_invitation_work_once_on_all_gateways(self):
         chief = Person()

@@ -7,7 +7,7 @@ import re
 import types
 import urllib.request
 
-from harness import DEADLINE_S, GATEWAYS, claims, site, unique
+from harness import DEADLINE_S, GATEWAYS, claims, s3, site, unique
 
 FILES = (pathlib.Path(__file__).resolve().parents[2] / "proto/schema").glob("*.proto")
 SCHEMA = re.sub(r"//.*", "", "".join(file.read_text() for file in FILES))
@@ -121,8 +121,19 @@ def every_call(chief):
     chief.does(create_bucket=dict(name="files"))
     key, spare = chief.new_key().key.id, chief.invites("MEMBER", "Spare").id
     restore = dict(bucket="files", as_of_ms=chief.now_ms() - 1)
+    new = chief.new_key()
+    program = s3(new.key.id, new.secret)
+    program.put_object(Bucket="files", Key="lost")
+    program.delete_object(Bucket="files", Key="lost")
     calls = dict(
+        bucket="files",
+        find_files=dict(words="lost"),
+        versions=dict(bucket="files", key=b"lost"),
+        preview_undelete=dict(bucket="files"),
+        undelete=dict(bucket="files"),
+        set_bucket=dict(name="files", keep_days=30),
         create_bucket=dict(name="second"),
+        delete_bucket="second",
         enable_versioning="files",
         create_key=dict(access="READ", days=1),
         replace_key=dict(id=key, days=1),

@@ -6,7 +6,7 @@ import random
 import shutil
 import urllib.parse
 
-from gateway import ENDPOINT, KEY, MIB, Case, eventually, new_key
+from gateway import ENDPOINT, KEY, MIB, Case, eventually, exchange, new_key, operator
 from servers import Gateway, certificate, directory, run, start
 
 
@@ -54,8 +54,33 @@ class Usual(Client):
         self.command(*s3cmd, "del", "--recursive", "--force", f"s3://{self.bucket}")
         self.assertEqual(self.keys(), [])
 
+    def test_s3cmd_creates_and_publishes_with_its_default_region(self):
+        host, bucket = urllib.parse.urlsplit(ENDPOINT).netloc, f"{self.bucket}-web"
+        s3cmd = lambda *words: self.command("s3cmd", "--no-ssl", f"--host={host}", f"--host-bucket={host}", *words)
+        self.write({"k": b"bytes"})
+        s3cmd("mb", f"s3://{bucket}")
+        self.assertIn(bucket, s3cmd("ls"))
+        operator("bucket", "public", bucket, "--allow")
+        s3cmd("put", "--acl-public", "tree/k", f"s3://{bucket}/")
+        self.assertEqual(exchange("GET", f"/{bucket}/k").body, b"bytes")
+        s3cmd("setacl", "--acl-private", f"s3://{bucket}/k")
+        self.assertEqual(exchange("GET", f"/{bucket}/k").status, 403)
+
 
 class Nightly(Client):
+    def test_mc_publishes_a_folder_and_signs_chunks_for_any_region(self):
+        address = ENDPOINT.replace("//", f"//{KEY[0]}:{KEY[1]}@")
+        mc, folder = lambda *words: self.command("mc", "--quiet", *words, MC_HOST_c=address, MC_REGION="GRA"), f"c/{self.bucket}/open/"
+        data = random.randbytes(MIB)
+        self.write({"k": data})
+        mc("cp", "tree/k", folder)
+        operator("bucket", "public", self.bucket, "--allow")
+        mc("anonymous", "set", "download", folder)
+        self.assertIn("download", mc("anonymous", "get", folder))
+        self.assertTrue(exchange("GET", f"/{self.bucket}/open/k").body == data)
+        mc("anonymous", "set", "none", folder)
+        self.assertEqual(exchange("GET", f"/{self.bucket}/open/k").status, 403)
+
     def test_mc_undoes_a_delete(self):
         mc = lambda *words: self.command("mc", "--quiet", *words, MC_HOST_c=ENDPOINT.replace("//", f"//{KEY[0]}:{KEY[1]}@"))
         self.set_versioning()

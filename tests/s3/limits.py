@@ -57,21 +57,25 @@ class Limits(Case):
         return name, key, other
 
     def test_operators_limit_the_requests_of_a_tenant(self):
-        name, key, other = self.limited_tenants()
-        burst = lambda key: {send("GET", f"/{self.bucket}", key=key).outcome for _ in range(30)}
-        operator("tenant", "limit", name, "--requests", "1")
-        eventually("the tenant is slowed down", lambda: (503, "SlowDown") in burst(key))
-        self.assertEqual(burst(other), {(200, None)})
-        eventually("the tenant may send its next request", lambda: send("GET", f"/{self.bucket}", key=key).status == 200)
-        operator("tenant", "limit", name, "--requests", "none")
-        eventually("the limit has ended", lambda: burst(key) == {(200, None)})
+        """Requests wait for their turn. Only those that would wait for more than 15 seconds are refused."""
+        tenant, other = new_tenant(), self.limited_tenants()[2]
+        operator("tenant", "limit", tenant[0], "--requests", "2")
+        self.assert_status(send("PUT", f"/{self.bucket}", key=tenant[1]), 200)
+        with concurrent.futures.ThreadPoolExecutor(80) as pool:
+            burst = lambda key: [answer.outcome for answer in pool.map(lambda _: send("GET", f"/{self.bucket}", key=key), range(80))]
+            outcomes = burst(tenant[1])
+            self.assertEqual(set(outcomes), {(200, None), (503, "SlowDown")})
+            self.assertGreaterEqual(outcomes.count((200, None)), 30)
+            self.assertEqual(set(burst(other)), {(200, None)})
+            operator("tenant", "limit", tenant[0], "--requests", "none")
+            eventually("the limit has ended", lambda: set(burst(tenant[1])) == {(200, None)})
 
     def test_operators_limit_the_bytes_of_a_tenant(self):
         name, key, other = self.limited_tenants()
         put = lambda key: send("PUT", self.path, body=bytes(100_000), key=key).outcome
         operator("tenant", "limit", name, "--bytes", "100kB")
         puts = []
-        with concurrent.futures.ThreadPoolExecutor(32) as pool:
+        with concurrent.futures.ThreadPoolExecutor(64) as pool:
 
             def is_refused():
                 """Starts another put without waiting for the earlier ones, which the limit holds back."""

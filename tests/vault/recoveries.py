@@ -6,10 +6,13 @@ tenants. tests/tests/clusters/vault.rs runs each class.
 
 import datetime
 import functools
+import json
 import os
 import shutil
 import types
 import unittest
+
+from botocore.handlers import disable_signing
 
 from sites import FAILED, NEEDS_APPROVAL, Site, TwoSites, create_network, eventually
 from tenant import Tenant, error_of
@@ -141,6 +144,22 @@ class Customer:
 
     def wait_for_expiry(self):
         eventually("the objects have expired", lambda: not self.keys())
+
+    def publish(self):
+        """Makes the key `a` public by policy, and lets ACLs publish further ones."""
+        self.ctl("bucket public share --allow")
+        statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::share/a*"}
+        self.s3.put_bucket_policy(**SHARE, Policy=json.dumps({"Statement": statement}))
+
+    def put_published(self):
+        """`b` has a public ACL, and `c` is private."""
+        for key in KEYS:
+            self.put(key, ACL="public-read" if key == "b" else "private")
+
+    def public_keys(self):
+        reader = Tenant(self.site, self.key).s3
+        reader.meta.events.register("choose-signer.s3.*", disable_signing)
+        return [key for key in KEYS if not error_of(reader.head_object, Bucket=f"{self.name}_share", Key=key)]
 
     def is_frozen(self):
         [frozen] = [row["frozen"] for row in self.site.json("tenant ls") if row["name"] == self.name]
@@ -285,6 +304,18 @@ class Undelete(Way):
         self.assertEqual(customer.keys(), KEYS)
         self.assertEqual(error_of(customer.put, key="newer"), "QuotaExceeded")
 
+    def test_public_access(self):
+        customer = Customer(self.main, "public")
+        customer.ctl("bucket public share --allow")
+        customer.put_published()
+        before = moment()
+        customer.delete(*KEYS)
+        customer.publish()
+        undelete = f"undelete share/ --as-of {before} --yes"
+        self.assertRegex(customer.ctl(undelete, FAILED), "(?s)public access.*--apply-later-settings")
+        self.assertIn("public access", customer.ctl(f"{undelete} --apply-later-settings"))
+        self.assertEqual(customer.public_keys(), ["a", "b"])
+
     def test_keys(self):
         customer = Customer(self.main, "keys")
         customer.put("a", **ENCRYPTED)
@@ -398,6 +429,21 @@ class Restore(Way):
         self.assertIn("of its quota", self.restore(customer, before))
         self.assertEqual(customer.keys(), KEYS)
         self.assertEqual(error_of(customer.put, key="newer"), "QuotaExceeded")
+
+    def test_public_access(self):
+        customer = Customer(self.main, "public")
+        private = moment()
+        customer.publish()
+        customer.put_published()
+        public = moment()
+        customer.s3.delete_bucket_policy(**SHARE)
+        for key, acl in [("b", "private"), ("c", "public-read")]:
+            customer.s3.put_object_acl(**SHARE, Key=key, ACL=acl)
+        self.assertIn("this will be public", self.restore(customer, public))
+        self.assertEqual(customer.public_keys(), ["a", "b"])
+        for time in [private, public]:
+            self.assertNotIn("will be public", self.restore(customer, time))
+            self.assertEqual(customer.public_keys(), [])
 
     def test_keys(self):
         customer = Customer(self.main, "keys")
@@ -532,6 +578,20 @@ class VaultRestore(Way):
         customer.ctl("tenant quota TENANT --objects 3")
         self.restore(customer)
         self.assertEqual(customer.keys(), KEYS)
+
+    def test_public_access(self):
+        customer = Customer(self.main, "public")
+        customer.ctl("bucket public share --allow")
+        customer.put_published()
+        self.second.pull()
+        customer.delete(*KEYS)
+        customer.publish()
+        self.assertRegex(self.restore(customer, status=FAILED), "(?s)public access.*--apply-later-settings")
+        self.assertIn("public access", self.restore(customer, "--apply-later-settings"))
+        self.assertEqual(customer.public_keys(), ["a", "b"])
+        customer.ctl("bucket rm share --with-objects --yes")
+        self.assertIn("the new bucket is private", self.restore(customer))
+        self.assertEqual((customer.keys(), customer.public_keys()), (KEYS, []))
 
     def test_keys(self):
         customer = Customer(self.main, "keys")
@@ -680,6 +740,19 @@ class TakeOver(SharedDisaster):
         self.assertIn("quota-exceeded", customer.ctl("object put node.toml share/newer", FAILED))
         customer.ctl("tenant quota TENANT --objects none")
         self.assertIn("quota-exceeded", customer.ctl("object put node.toml share/newer", FAILED))
+
+    @in_stages
+    def test_public_access(self):
+        customer = Customer(self.main, "public")
+        customer.publish()
+        customer.put_published()
+        customer.put("c", ACL="public-read")
+        yield
+        customer.s3.put_object_acl(**SHARE, Key="c", ACL="private")
+        yield
+        self.assertIn("in bucket public/share, this will be public", self.plan)
+        customer.move_to(self.second)
+        self.assertEqual(customer.public_keys(), ["a", "b"])
 
     @in_stages
     def test_keys(self):
@@ -833,6 +906,18 @@ class Salvage(SharedDisaster):
         self.assertEqual(customer.keys(), KEYS)
 
     @in_stages
+    def test_public_access(self):
+        customer = Customer(self.main, "public")
+        customer.publish()
+        yield
+        customer.put_published()
+        customer.ctl("bucket public share --withdraw")
+        yield
+        self.assertIn("in bucket public/share, this will be public", self.restore_plan)
+        self.assertIn("public access", customer.ctl("salvage --yes"))
+        self.assertEqual((customer.keys(), customer.public_keys()), (KEYS, ["a"]))
+
+    @in_stages
     def test_keys(self):
         customer = Customer(self.main, "keys")
         erased = Customer(self.main, "lyon")
@@ -975,6 +1060,16 @@ class Import(Way):
         customer.ctl("tenant quota TENANT --objects 3")
         self.copy(customer)
         self.assertEqual(customer.keys(), KEYS)
+
+    def test_public_access(self):
+        source = self.source("public")
+        source.publish()
+        source.put_published()
+        customer = Customer(self.main, "public")
+        self.copy(customer)
+        customer.publish()
+        self.assertRegex(self.copy(customer), 'public +objects under "a"')
+        self.assertEqual(customer.public_keys(), ["a"])
 
     def test_keys(self):
         source = self.source("keys")

@@ -85,6 +85,10 @@ pub(crate) enum AcrParameter {
     #[default]
     AcrValues,
     Claims,
+    /// The first value, as an authentication context of Entra ID.
+    Acrs,
+    /// The provider decides by its own rules.
+    None,
 }
 
 /// The format in which the portal asks for the user info.
@@ -209,7 +213,7 @@ mod tests {
         daemon::config::page::check(PAGE, "### `[provider]`", &format!("{TOP}[provider]\n{PROVIDER}"), read);
         let examples = PAGE.split("```").filter_map(|block| block.strip_prefix("toml\n[provider]"));
         let valid: Vec<_> = examples.map(|keys| read(&format!("{TOP}[provider]{keys}")).unwrap()).collect();
-        assert_eq!(valid.len(), 3);
+        assert_eq!(valid.len(), 4);
     }
 
     /// A setting that would expose sessions or secrets is refused with its remedy.

@@ -1,5 +1,7 @@
 //! The state of the portal, and the path of a request through it.
 
+use std::sync::Arc;
+
 use anyhow::Context;
 use daemon::proxies::Proxies;
 use hyper::body::Incoming;
@@ -22,7 +24,7 @@ pub(crate) struct Portal {
     pub(crate) config: Config,
     pub(crate) zone: TimeZone,
     pub(crate) proxies: Proxies,
-    pub(crate) gateways: Gateways,
+    pub(crate) gateways: Arc<Gateways>,
     pub(crate) provider: Option<Provider>,
     pub(crate) sessions: Sessions,
     pub(crate) sign_ins: Limiter,
@@ -37,7 +39,7 @@ impl Portal {
         Ok(Self {
             zone: zone.or_else(|| TimeZone::try_system().ok()).unwrap_or(TimeZone::UTC),
             proxies: Proxies { networks: config.trusted_proxies.clone(), header: config.proxy_header },
-            gateways: Gateways::new(&config)?,
+            gateways: Arc::new(Gateways::new(&config)?),
             provider: config
                 .provider
                 .clone()

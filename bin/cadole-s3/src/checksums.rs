@@ -8,10 +8,10 @@ use http::HeaderMap;
 use proto::wire::ChecksumKind;
 use s3::digest::ExpectedChecksum;
 use s3::{Code, Error};
-use s3s::TrailingHeaders;
 use s3s::checksum::ChecksumHasher;
 use s3s::dto;
 
+use crate::front::Trailers;
 use crate::text;
 
 const PREFIX: &str = "x-amz-checksum-";
@@ -105,13 +105,13 @@ pub(crate) struct Checksums {
     expected: Vec<(&'static Algorithm, Option<Bytes>)>,
     /// The algorithm that the request has chosen.
     chosen: Option<&'static Algorithm>,
-    trailers: Option<TrailingHeaders>,
+    trailers: Option<Trailers>,
     hasher: Option<Box<ChecksumHasher>>,
 }
 
 impl Checksums {
     /// The checksums in `x-amz-checksum-…`.
-    pub(crate) fn of(headers: &HeaderMap, trailers: Option<TrailingHeaders>) -> Result<Self, Error> {
+    pub(crate) fn of(headers: &HeaderMap, trailers: Option<Trailers>) -> Result<Self, Error> {
         let mut expected = Vec::new();
         for name in headers.keys() {
             if let Some(algorithm) = algorithm_of(name.as_str())
@@ -188,8 +188,8 @@ impl Checksums {
     }
 }
 
-fn trailer(trailers: Option<&TrailingHeaders>, algorithm: &Algorithm) -> Option<Bytes> {
-    from_base64(&trailers?.read(|headers| text::header(headers, format!("{PREFIX}{}", algorithm.name)))??)
+fn trailer(trailers: Option<&Trailers>, algorithm: &Algorithm) -> Option<Bytes> {
+    from_base64(&trailers?.get(&format!("{PREFIX}{}", algorithm.name))?)
 }
 
 #[cfg(test)]

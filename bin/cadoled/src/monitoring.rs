@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use daemon::monitoring::Observed;
+use jiff::tz::TimeZone;
 use metadaemon::Observer;
 use monitor::metrics::Metrics;
 use monitor::page::{self, Language};
@@ -58,7 +59,9 @@ impl Observed for ObservedMeta {
 
     async fn page(&self, language: Language) -> Option<Result<String, Failure>> {
         Some(match &*self.overview().await {
-            Ok((status, tenants)) => Ok(page::render(language, status, tenants)),
+            Ok((status, tenants)) => {
+                Ok(page::render(language, &TimeZone::try_system().unwrap_or(TimeZone::UTC), status, tenants))
+            }
             Err(failure) => Err(failure.clone()),
         })
     }

@@ -25,6 +25,7 @@ mod profile;
 mod progress;
 mod protect;
 mod prove;
+mod public;
 mod question;
 mod rate_limit;
 mod s3;
@@ -472,6 +473,11 @@ enum BucketCommand {
         after_help = "Examples:\n  clusterctl bucket expiry share\n  clusterctl bucket expiry share --remove old-logs"
     )]
     Expiry(incident::settings::ExpiryArguments),
+    /// Show its public part, or allow or withdraw public access. S3 clients and the portal then publish.
+    #[command(
+        after_help = "Examples:\n  clusterctl bucket public media --allow\n  clusterctl bucket public media --withdraw"
+    )]
+    Public(public::Arguments),
     /// Remove an empty bucket, or a bucket with all its objects.
     Rm {
         /// Name of the bucket.
@@ -740,6 +746,7 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Bucket(BucketCommand::Expiry(arguments)) => {
             incident::settings::expiry(session, &arguments).await?
         }
+        Command::Bucket(BucketCommand::Public(arguments)) => public::run(session, &arguments).await?,
         Command::Bucket(BucketCommand::Ls) => names::list_buckets(session).await?,
         Command::Usage(asked) => usage::show(session, &asked).await?,
         Command::Portal(command) => portal::run(session, command).await?,

@@ -10,7 +10,7 @@ use crate::protect::approval;
 use crate::status::time;
 use crate::task::{self, Deletion};
 use crate::usage::Deleted;
-use crate::{Session, rate_limit};
+use crate::{Session, public, rate_limit};
 
 /// Creates a tenant. An existing tenant is not changed.
 ///
@@ -115,20 +115,24 @@ pub(crate) async fn set_bucket_profile(
 pub(crate) async fn list_buckets(session: &Session) -> anyhow::Result<()> {
     let buckets = session.tenant().await?.buckets().await?;
     session.format.print(&buckets.iter().map(bucket_json).collect::<Value>(), || {
+        let has_public = buckets.iter().any(|b| !b.exposure().is_none());
         let row = |b: &wire::Bucket| {
-            vec![b.name.clone(), b.profile.clone(), b.objects.to_string(), size(b.bytes), time(b.created_ms)]
+            let cells =
+                [b.name.clone(), b.profile.clone(), b.objects.to_string(), size(b.bytes), time(b.created_ms)];
+            cells.into_iter().chain(has_public.then(|| b.exposure().to_string())).collect()
         };
-        table(
-            &["bucket", "profile", "objects", "bytes", "created"],
-            &[2, 3],
-            buckets.iter().map(row).collect(),
-        )
+        let mut header = vec!["bucket", "profile", "objects", "bytes", "created"];
+        header.extend(has_public.then_some("public"));
+        table(&header, &[2, 3], buckets.iter().map(row).collect())
     });
     Ok(())
 }
 
 fn bucket_json(b: &wire::Bucket) -> Value {
-    json!({ "id": b.id, "name": b.name, "profile": b.profile, "objects": b.objects, "bytes": b.bytes, "created_ms": b.created_ms })
+    json!({
+        "id": b.id, "name": b.name, "profile": b.profile, "objects": b.objects, "bytes": b.bytes, "created_ms": b.created_ms,
+        "public": public::to_json(b),
+    })
 }
 
 /// Removes a tenant without buckets, or a tenant with all its buckets.

@@ -2,7 +2,8 @@
 
 use anyhow::ensure;
 use clap::{Args, Subcommand, ValueEnum};
-use proto::portal::check_person;
+use proto::portal::{check_new_name, check_person};
+use proto::text::quoted;
 use proto::wire::manage_portal::Order;
 use proto::wire::{
     ManagePortalReply, PortalInvitation, PortalKeyOrigin, PortalMember, PortalRole, PortalRoster,
@@ -111,6 +112,7 @@ async fn invite(session: &Session, Invite { of, name, role, url }: Invite) -> an
         Role::Administrator => PortalRole::Administrator,
     };
     check_person(&name, role)?;
+    check_new_name(&name)?;
     let ring = KeyFile::configured(session)?.ring;
     let cluster = session.connect().await?;
     let (code, invitation) = ::s3::portal::invite(cluster.env(), &cluster, &ring, &of, &name, role).await?;
@@ -141,10 +143,23 @@ async fn revoke(session: &Session, Revoke { of, since, dry_run, yes }: Revoke) -
         roster.members.retain(|member| member.joined_ms >= since_ms);
         roster.invitations.retain(|invitation| invitation.created_ms >= since_ms);
         roster.keys.retain(|key| key.created_ms >= since_ms);
+        roster.removals.retain(|removal| removal.time_ms >= since_ms);
     }
     let scope = of.as_ref().map_or_else(|| "all tenants".to_owned(), |tenant| format!("tenant {tenant}"));
-    let plan = format!("this ends the sessions of {scope}, and removes:\n{}", to_text(&rosters, "nothing"));
-    let mut value = json!({ "since_ms": since_ms, "plan": to_json(&rosters), "removed": null });
+    let mut plan =
+        format!("this ends the sessions of {scope}, and removes:\n{}", to_text(&rosters, "nothing"));
+    let mut earlier = Vec::new();
+    for (tenant, it) in rosters.iter().flat_map(|of| of.removals.iter().map(|it| (&of.tenant, it))) {
+        let (person, by) = (quoted(&it.target), quoted(&it.person));
+        plan += &format!(
+            "\nin {tenant}, {by} removed {person} at {}: only a new invitation undoes that",
+            time(it.time_ms)
+        );
+        earlier.push(
+            json!({ "tenant": tenant, "name": it.target, "removed_by": it.person, "removed_ms": it.time_ms }),
+        );
+    }
+    let mut value = json!({ "since_ms": since_ms, "plan": to_json(&rosters), "removed": null, "people_removed_since": earlier });
     if dry_run {
         session.format.print(&value, || plan);
         return Ok(());
@@ -185,6 +200,7 @@ fn to_json(rosters: &[PortalRoster]) -> Value {
         json!({
             "tenant": it.tenant, "id": it.id, "name": it.name, "role": it.role().name(), "issuer": account.issuer,
             "subject": account.subject, "invited_by": it.invited_by, "joined_ms": it.joined_ms, "signed_in_ms": it.signed_in_ms,
+            "email": Some(&it.email).filter(|email| !email.is_empty()),
         })
     };
     let invitation = |it: &PortalInvitation| {

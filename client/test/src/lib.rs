@@ -138,18 +138,25 @@ impl TestCluster {
         tokio::time::timeout(HEARTBEATS, self.await_running_nodes()).await.unwrap_or(Ok(()))
     }
 
-    /// Waits until the leader counts all disks of running nodes as up. Until then, it offers them to no put.
+    /// Waits until the leader counts all running nodes and their disks as up. Until then, it offers them to no put.
     async fn await_running_nodes(&self) -> Result<(), Error> {
         let listing = self.run(&["ps"]).await?;
         let running: Vec<&str> =
             listing.lines().filter_map(|line| Some(line.split_once(" runs ")?.0.trim())).collect();
         let operator = Cluster::connect(read_config(&self.directory().join("clusterctl.toml"))?).await?;
-        let is_awaited = |disk: &wire::Disk| {
-            disk.health() != wire::Health::Up && running.contains(&&*format!("node-{}", disk.node))
+        let is_awaited =
+            |node: u32, health| health != wire::Health::Up && running.contains(&&*format!("node-{node}"));
+        // The health of a disk does not include that of its node.
+        let is_ready = |status: wire::GetStatusReply| {
+            !status.nodes.iter().flat_map(|it| &it.node).any(|node| is_awaited(node.id, node.health()))
+                && !status
+                    .disks
+                    .iter()
+                    .flat_map(|it| &it.disk)
+                    .any(|disk| is_awaited(disk.node, disk.health()))
         };
         loop {
-            let status = operator.client().admin().status().await;
-            if status.is_ok_and(|status| !status.disks.iter().flat_map(|it| &it.disk).any(is_awaited)) {
+            if operator.client().admin().status().await.is_ok_and(is_ready) {
                 return Ok(());
             }
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,6 +1,6 @@
 //! The sealing keys that gateways have reported to this leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use env::Monotonic;
 use proto::limits::{DAY_MS, KEY_REPORT_LIFE_MS};
@@ -50,6 +50,14 @@ impl KeyReports {
             }
         }
         all
+    }
+
+    /// The buckets of a tenant that the setting `public` of a running gateway names.
+    pub(crate) fn public_buckets(&self, tenant: &str, now: Monotonic) -> BTreeSet<String> {
+        let running =
+            self.reports.values().flatten().filter(|(at, _)| age_ms(*at, now) <= KEY_REPORT_LIFE_MS);
+        let paths = running.flat_map(|(_, report)| &report.public_buckets);
+        paths.filter_map(|path| Some(path.strip_prefix(tenant)?.strip_prefix('/')?.to_owned())).collect()
     }
 
     /// The running gateways that report other keys than this one.

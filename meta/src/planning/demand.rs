@@ -50,7 +50,12 @@ impl<'a> Demand<'a> {
             Action::ImportVersions(import) => (&import.tenant, true, 0),
             Action::CopyRows(_) | Action::StagePiece(_) => ("", true, 0),
             Action::PortalAct(wire::PortalAct { request: Some(request), .. }) => match request.call {
-                Some(Call::CreateBucket(_) | Call::EnableVersioning(_)) => (&request.tenant, true, 0),
+                Some(Call::CreateBucket(_) | Call::EnableVersioning(_) | Call::Undelete(_)) => {
+                    (&request.tenant, true, 0)
+                }
+                Some(Call::SetBucket(wire::PortalSetBucket { new: Some(_), .. })) => {
+                    (&request.tenant, true, 0)
+                }
                 // Members need keys and sessions to delete objects, and the number of their acts is limited.
                 _ => return None,
             },
@@ -82,6 +87,7 @@ mod tests {
                     CopyObject,
                     CreateUpload,
                     SetObjectTags,
+                    SetObjectAccess,
                     CreateBucket,
                     ImportVersions,
                     CopyRows

@@ -102,14 +102,20 @@ impl<E: DaemonEnv> ServerState<E> {
             create.profile =
                 self.read_local(|state| state.default_profile(&create.tenant, &create.bucket))?;
         }
-        let is_early = || self.read_local(MetaState::level) < Level::RECHECKS;
-        if action.level() >= Level::RECHECKS && is_early() {
-            if !self.raft.has_applied_its_term() {
-                // A new leader may not have applied the end of the upgrade yet.
-                self.raft.linearize().await?;
-            }
-            if is_early() {
-                rechecks::strip(&mut action);
+        let optional = [
+            (Level::PUBLISHING, crate::state::tenants::public::strip as fn(&mut Action)),
+            (Level::RECHECKS, rechecks::strip),
+        ];
+        for (level, strip) in optional {
+            let is_early = || self.read_local(MetaState::level) < level;
+            if action.level() >= level && is_early() {
+                if !self.raft.has_applied_its_term() {
+                    // A new leader may not have applied the end of the upgrade yet.
+                    self.raft.linearize().await?;
+                }
+                if is_early() {
+                    strip(&mut action);
+                }
             }
         }
         Ok(action)

@@ -55,9 +55,11 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::ListParts(list) => {
                 self.scan(|state, kv| uploads::list_parts(state, kv, &list)).await.map(Reply::ListParts)
             }
-            Call::ListBuckets(list) => {
-                self.scan(|state, kv| tenants::list_buckets(state, kv, &list)).await.map(Reply::ListBuckets)
-            }
+            Call::ListBuckets(list) => self.list_buckets(&list).await.map(Reply::ListBuckets),
+            Call::GetPublicBucket(get) => self
+                .scan(|state, kv| tenants::public::get_public_bucket(state, kv, &get))
+                .await
+                .map(Reply::GetPublicBucket),
             Call::GetCorsRules(get) => {
                 self.scan(|state, kv| tenants::get_cors_rules(state, kv, &get)).await.map(Reply::GetCorsRules)
             }
@@ -86,20 +88,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 self.search(|state, kv| census::count(state, kv, &count)).await.map(Reply::CountEncrypted)
             }
 
-            Call::ReadPortal(read) => {
-                let wall = self.raft.wall();
-                let mut found = self.search(|state, kv| portal::read_portal(state, kv, &read, wall)).await?;
-                if let Some(wire::portal_reply::Answer::Overview(overview)) =
-                    found.reply.as_mut().and_then(|reply| reply.answer.as_mut())
-                {
-                    overview
-                        .tenant
-                        .iter_mut()
-                        .flat_map(|tenant| &mut tenant.ledger)
-                        .for_each(|status| self.add_room(status));
-                }
-                Ok(Reply::ReadPortal(found))
-            }
+            Call::ReadPortal(read) => Box::pin(self.read_portal(&read)).await.map(Reply::ReadPortal),
             Call::ListRosters(list) => {
                 self.scan(|state, kv| portal::list_rosters(state, kv, &list)).await.map(Reply::ListRosters)
             }

@@ -34,6 +34,7 @@ mod sites;
 mod space;
 mod status;
 mod tasks;
+mod tenants;
 mod upgrade;
 
 use std::io;

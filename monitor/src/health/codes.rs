@@ -170,22 +170,22 @@ codes! {
         "Certains fichiers sont répartis sur moins d’armoires que prévu. Ils seront déplacés dès qu’assez d’armoires seront disponibles.";
     MASS_DELETION, Tenant, Critical, "0s", "clusterctl freeze {id}",
         "A large part of an organisation’s files was deleted or replaced. This may be an attack.",
-        "Une grande partie des fichiers d’un organisme a été supprimée ou remplacée. Il peut s’agir d’une attaque.";
+        "Une grande partie des fichiers d’une collectivité a été supprimée ou remplacée. Il peut s’agir d’une attaque.";
     TENANT_FROZEN, Tenant, Warning, "0s", "clusterctl health",
         "An organisation is frozen: it can read its files, but cannot change or delete them.",
-        "Un organisme est gelé : il peut lire ses fichiers, mais ni les modifier ni les supprimer.";
+        "Une collectivité est gelée : elle peut lire ses fichiers, mais ni les modifier ni les supprimer.";
     METADATA_FULL, Tenant, Critical, "1m", "clusterctl usage",
         "Some organisations cannot store new files, because the list of files has no more room.",
-        "Certains organismes ne peuvent plus enregistrer de fichiers, car la liste des fichiers manque de place.";
+        "Certaines collectivités ne peuvent plus enregistrer de fichiers, car la liste des fichiers manque de place.";
     METADATA_NEAR_FULL, Tenant, Warning, "15m", "clusterctl usage",
         "The servers that keep the list of files will need more space.",
         "Les serveurs qui tiennent la liste des fichiers vont avoir besoin de plus de place.";
     DELETED_OVER_LIMIT, Tenant, Critical, "1m", "clusterctl purge {id} --dry-run",
         "An organisation cannot store new files, because its deleted files take too much space.",
-        "Un organisme ne peut plus enregistrer de fichiers, car ses fichiers supprimés occupent trop de place.";
+        "Une collectivité ne peut plus enregistrer de fichiers, car ses fichiers supprimés occupent trop de place.";
     DELETED_NEAR_LIMIT, Tenant, Warning, "15m", "clusterctl purge {id} --dry-run",
         "The deleted files of an organisation take more than half of the space that is allowed for them.",
-        "Les fichiers supprimés d’un organisme occupent plus de la moitié de la place qui leur est accordée.";
+        "Les fichiers supprimés d’une collectivité occupent plus de la moitié de la place qui leur est accordée.";
     KEY_SUSPENDED, Tenant, Warning, "0s", "clusterctl health",
         "An access key is suspended, so the program that uses it is refused.",
         "Une clé d’accès est suspendue : le programme qui l’utilise est refusé.";
@@ -197,7 +197,7 @@ codes! {
         "La copie sur le second site est incomplète, ou date de plus d’un jour.";
     VAULT_MASS_CHANGE, Tenant, Critical, "0s", "clusterctl vault status",
         "Many files of an organisation were deleted or replaced at the main site. This may be an attack. Their earlier copies are kept.",
-        "De nombreux fichiers d’un organisme ont été supprimés ou remplacés sur le site principal. Il peut s’agir d’une attaque. Leurs copies antérieures sont conservées.";
+        "De nombreux fichiers d’une collectivité ont été supprimés ou remplacés sur le site principal. Il peut s’agir d’une attaque. Leurs copies antérieures sont conservées.";
     VAULT_CONFLICT, Tenant, Critical, "0s", "clusterctl vault status",
         "The main site has changed or lost a file that must not change. This may be an attack. Its earlier copy is kept.",
         "Le site principal a modifié ou perdu un fichier qui ne doit pas changer. Il peut s’agir d’une attaque. Sa copie antérieure est conservée.";
@@ -236,7 +236,7 @@ codes! {
         "Aucun essai récent ne montre que la sauvegarde peut être restaurée.";
     QUOTA_NEAR_FULL, Notice, Warning, "30m", "clusterctl usage",
         "An organisation is near its limit, or has reached it. At the limit, it cannot store new files.",
-        "Un organisme approche de sa limite, ou l’a atteinte. À la limite, il ne peut plus enregistrer de fichiers.";
+        "Une collectivité approche de son quota, ou l’a atteint. Au quota, elle ne peut plus enregistrer de fichiers.";
     GATEWAY_SILENT, Notice, Warning, "5m", "systemctl status cadole-s3",
         "A gateway, through which programs reach their files, does not answer.",
         "Une passerelle, par laquelle les programmes accèdent à leurs fichiers, ne répond pas.";
@@ -248,7 +248,7 @@ codes! {
         "La clé de chiffrement principale est en cours de remplacement. Les exploitants doivent terminer cette opération.";
     ERASURE_UNFINISHED, Notice, Warning, "1d", "clusterctl s3 sealing-key status",
         "The key of an organisation was erased. The operators still have to replace the main encryption key.",
-        "La clé d’un organisme a été effacée. Les exploitants doivent encore remplacer la clé de chiffrement principale.";
+        "La clé d’une collectivité a été effacée. Les exploitants doivent encore remplacer la clé de chiffrement principale.";
     RACK_SPLIT, Notice, Warning, "1h", "clusterctl node ls",
         "One rack seems to be known under two names. Its failure could then lose files.",
         "Une armoire semble connue sous deux noms. Sa panne pourrait alors faire perdre des fichiers.";

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use maud::{Markup, html};
 use proto::{printable, wire};
 
-use super::{ATTACK, Language, Page, class, for_operators};
+use super::{ATTACK, Page, class, for_operators};
 use crate::health::{Code, Problem, Severity, Subject, alarms, keys, ledgers, recovery_commands};
 use crate::space::quota_percent;
 use crate::summary::{is_rack_down, racks};
@@ -78,7 +78,11 @@ impl Page<'_> {
 
     pub(super) fn broken(&self, findings: &[Finding<'_>]) -> Markup {
         let language = self.language;
-        let urgency = |severity| match severity {
+        let urgency = |finding: &Finding<'_>| match finding.severity {
+            // A tenant freezes itself in an emergency, and only an operator can help it further.
+            _ if finding.problems.iter().any(|problem| problem.code == "TENANT_FROZEN") => {
+                language.pick("Now", "Urgent")
+            }
             Severity::Critical => language.pick("Now", "Urgent"),
             Severity::Warning => language.pick("Soon", "À traiter"),
             Severity::Info => "Information",
@@ -88,7 +92,7 @@ impl Page<'_> {
                 h2 { (language.pick("What needs attention?", "Que faut-il traiter\u{a0}?")) }
                 ul.findings { @for finding in findings {
                     li class=(class(finding.severity)) {
-                        p { span.urgency { (urgency(finding.severity)) } " " (finding.sentence) }
+                        p { span.urgency { (urgency(finding)) } " " (finding.sentence) }
                         @for place in finding.places.iter().take(PLACES_MAX) { div.place { (place) } }
                         @if finding.places.len() > PLACES_MAX {
                             @let more = finding.places.len() - PLACES_MAX;
@@ -139,9 +143,8 @@ impl Page<'_> {
 
     fn facts(&self, problem: &Problem) -> Option<Markup> {
         let (language, status) = (self.language, self.status);
-        let dated = |english, french, time_ms| {
-            format!("{} {}", language.pick(english, french), Language::time(time_ms))
-        };
+        let dated =
+            |english, french, time_ms| format!("{} {}", language.pick(english, french), self.time(time_ms));
         let text = match (problem.code, &problem.subject) {
             ("MASS_DELETION", Subject::Tenant(name)) => {
                 let (ledger, alarm) = alarms(status).find(|(ledger, _)| ledger.tenant == *name)?;
@@ -176,7 +179,7 @@ impl Page<'_> {
     fn mass_deletion(&self, ledger: &wire::Ledger, alarm: &wire::MassDeletion) -> Markup {
         let language = self.language;
         let (files, size) = (language.count(alarm.versions, "file", "fichier"), language.size(alarm.bytes));
-        let time = Language::time(alarm.began_ms);
+        let time = self.time(alarm.began_ms);
         let ago = language.duration(self.status.cluster_time_ms.saturating_sub(alarm.began_ms) / 1000);
         let actor = alarm.actor.clone().unwrap_or_default();
         let (source, name) = if actor.access_key.is_empty() {

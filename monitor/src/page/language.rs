@@ -98,12 +98,6 @@ impl Language {
     pub(super) fn date(millis: u64) -> String {
         Timestamp::from_millis(millis).to_string().chars().take_while(|c| *c != 'T').collect()
     }
-
-    /// `2026-12-25 18:10 UTC`.
-    pub(super) fn time(millis: u64) -> String {
-        let text = Timestamp::from_millis(millis).to_string().replace('T', " ");
-        format!("{} UTC", text.rsplit_once(':').map_or(&*text, |(minutes, _)| minutes))
-    }
 }
 
 #[cfg(test)]

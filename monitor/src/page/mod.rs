@@ -10,6 +10,7 @@ mod sites;
 mod tests;
 mod usage;
 
+use jiff::tz::TimeZone;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use proto::{printable, wire};
 
@@ -30,12 +31,22 @@ const DAMAGE: &[&str] = &["UNREADABLE", "SET_ASIDE", "CONTRADICTION"];
 const ATTACK: &[&str] = &["MASS_DELETION", "VAULT_MASS_CHANGE", "VAULT_CONFLICT"];
 
 /// The page of a cluster.
-pub fn render(language: Language, status: &wire::GetStatusReply, tenants: &[wire::Tenant]) -> String {
+pub fn render(
+    language: Language,
+    zone: &TimeZone,
+    status: &wire::GetStatusReply,
+    tenants: &[wire::Tenant],
+) -> String {
     let status = &sites::without_object_names(status.clone());
-    let page =
-        Page { language, status, tenants, problems: [problems(status), notices(status, tenants)].concat() };
+    let page = Page {
+        language,
+        zone,
+        status,
+        tenants,
+        problems: [problems(status), notices(status, tenants)].concat(),
+    };
     let findings = page.findings();
-    let (time, leader) = (Language::time(status.cluster_time_ms), status.leader_id);
+    let (time, leader) = (page.time(status.cluster_time_ms), status.leader_id);
     let body = html! {
         (page.verdict(&findings)) (page.broken(&findings)) (page.repair()) (page.sites()) (page.racks())
         (page.space()) (page.history()) (page.tenants()) (page.upkeep())
@@ -103,6 +114,7 @@ fn class(severity: Severity) -> &'static str {
 
 struct Page<'a> {
     language: Language,
+    zone: &'a TimeZone,
     status: &'a wire::GetStatusReply,
     tenants: &'a [wire::Tenant],
     /// The problems and the notices.
@@ -110,6 +122,12 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
+    /// `2026-12-25 19:10 CET`. Tenants read local times in the portal, and tell them on the phone.
+    fn time(&self, time_ms: u64) -> String {
+        let time = i64::try_from(time_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+        time.unwrap_or(jiff::Timestamp::MAX).to_zoned(self.zone.clone()).strftime("%F %R %Z").to_string()
+    }
+
     fn has(&self, codes: &[&str]) -> bool {
         self.problems.iter().any(|problem| codes.contains(&problem.code))
     }

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use proto::wire::{BucketPoint, CopyStatus, SitePhase, VaultRow};
 use proto::{printable, wire};
 
-use super::{Language, Page};
+use super::Page;
 use crate::sites::{common_point_ms, copies, following, is_behind, unlisted_buckets};
 
 /// A longer table of points is folded.
@@ -66,7 +66,7 @@ impl Page<'_> {
             }
             p { @if let Some(point_ms) = common_point_ms(self.status, copy) {
                 (language.pick("The copy has all changes before ", "La copie contient toutes les modifications antérieures au "))
-                strong { (Language::time(point_ms)) } " (" (self.ago(point_ms)) ")."
+                strong { (self.time(point_ms)) } " (" (self.ago(point_ms)) ")."
             } @else {
                 span.alert { (language.pick("There is no complete copy.", "Il n’existe pas de copie complète.")) }
             } }
@@ -96,7 +96,7 @@ impl Page<'_> {
         let (language, now_ms) = (self.language, self.status.cluster_time_ms);
         let (time, age) = match point.point_ms {
             0 => (language.pick("none yet", "pas encore").to_owned(), "–".to_owned()),
-            point_ms => (Language::time(point_ms), language.duration(now_ms.saturating_sub(point_ms) / 1000)),
+            point_ms => (self.time(point_ms), language.duration(now_ms.saturating_sub(point_ms) / 1000)),
         };
         html! { tr {
             td {

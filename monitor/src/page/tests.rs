@@ -19,7 +19,7 @@ fn without(nodes: &[u32]) -> wire::GetStatusReply {
 }
 
 fn english(status: &wire::GetStatusReply, tenants: &[wire::Tenant]) -> String {
-    render(Language::English, status, tenants).replace('\u{a0}', " ")
+    render(Language::English, &jiff::tz::TimeZone::UTC, status, tenants).replace('\u{a0}', " ")
 }
 
 #[track_caller]
@@ -70,7 +70,11 @@ fn an_attack_comes_first() {
     ];
     says(page.split_once("<details>").unwrap().0, &visible, &["is safe", "No file would be lost"]);
     for language in [Language::English, Language::French] {
-        says(&render(language, &troubled(), &towns()), &["&lt;script&gt;"], &["<script", "freeze"]);
+        says(
+            &render(language, &jiff::tz::TimeZone::UTC, &troubled(), &towns()),
+            &["&lt;script&gt;"],
+            &["<script", "freeze"],
+        );
     }
 }
 
@@ -102,7 +106,7 @@ fn a_vault_names_no_object() {
         (Language::English, "Possible attack", ">behind<"),
         (Language::French, "Attaque possible", ">en retard<"),
     ] {
-        let page = render(language, &alarmed_vault(), &[]);
+        let page = render(language, &jiff::tz::TimeZone::UTC, &alarmed_vault(), &[]);
         says(&page, &[headline, late, "dijon/&lt;script&gt;"], &["<script", "salaries"]);
     }
 }
@@ -167,7 +171,8 @@ fn pages_stand_alone() {
     ];
     for (name, status, tenants) in situations {
         for language in [Language::English, Language::French] {
-            let (page, tag) = (render(language, &status, &towns()[..tenants]), language.tag());
+            let (page, tag) =
+                (render(language, &jiff::tz::TimeZone::UTC, &status, &towns()[..tenants]), language.tag());
             assert!(page.contains(&format!("<html lang=\"{tag}\">")), "{name}");
             assert!(["src=", "url(", "<link", "<script"].iter().all(|part| !page.contains(part)), "{name}");
             if let Ok(directory) = std::env::var("CADOLE_PAGES") {
@@ -175,4 +180,11 @@ fn pages_stand_alone() {
             }
         }
     }
+}
+
+/// The page has the times of the portal.
+#[test]
+fn times_are_local() {
+    let paris = jiff::tz::TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+    says(&render(Language::French, &paris, &troubled(), &towns()), &["2026-12-26 00:40 CET"], &["organisme"]);
 }

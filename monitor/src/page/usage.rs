@@ -145,8 +145,8 @@ impl Page<'_> {
         });
         let size = |bytes: Option<u64>| bytes.map_or("–".to_owned(), |bytes| language.size(bytes));
         let titles = language.pick(
-            ["Organisation", "Files", "Size", "Deleted", "Limit"],
-            ["Organisme", "Fichiers", "Taille", "Supprimés", "Limite"],
+            ["Organisation", "Files", "Size", "Deleted", "Quota"],
+            ["Collectivité", "Fichiers", "Taille", "Supprimés", "Quota"],
         );
         // The deleted versions of a tenant outlive it.
         let listed = tenants.iter().filter_map(|tenant| deleted_bytes(tenant)).fold(0, u64::saturating_add);
@@ -155,7 +155,7 @@ impl Page<'_> {
         html! {
             h2 { (language.pick("Who uses what?", "Qui utilise quoi\u{a0}?")) }
             @if tenants.is_empty() {
-                p { (language.pick("There is no organisation.", "Il n’y a pas d’organisme.")) }
+                p { (language.pick("There is no organisation.", "Il n’y a pas de collectivité.")) }
             } @else {
                 table {
                     thead { tr { @for title in titles { th scope="col" { (title) } } } }
@@ -169,7 +169,7 @@ impl Page<'_> {
                 }
             }
             @if unlisted > 0 { p {
-                (language.pick("Deleted files of former organisations: ", "Fichiers supprimés d’anciens organismes\u{a0}: "))
+                (language.pick("Deleted files of former organisations: ", "Fichiers supprimés d’anciennes collectivités\u{a0}: "))
                 (language.size(unlisted)) "."
             } }
         }

@@ -98,6 +98,20 @@ impl AccessKey {
     }
 }
 
+impl AccessKey {
+    /// The level that knows all rights of the key.
+    pub fn level_of_rights(&self) -> crate::Level {
+        let mut rights = self.grants.iter().flat_map(crate::wire::Grant::rights);
+        let is_newer = rights.any(|right| right == crate::wire::Right::DeleteVersions);
+        if is_newer { crate::Level::SELF_SERVICE } else { crate::Level::S3 }
+    }
+
+    /// The level of the command that adds the key.
+    pub(crate) fn level(&self) -> crate::Level {
+        self.level_of_rights().max(self.rate_limit.map_or(crate::Level::S3, |_| crate::Level::TENANT_LIMITS))
+    }
+}
+
 /// The text leaves out the secret.
 impl fmt::Display for AccessKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

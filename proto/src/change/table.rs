@@ -149,7 +149,7 @@ changes! {
         text: format_args!("set the lock of {set}"),
     }
     AddAccessKey(key) {
-        tenant: Some(&key.tenant), level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
+        tenant: Some(&key.tenant), level: key.level_of_rights(), is_proof: false, needs_two: safeguards.needs_two_persons,
         command: Some(Action::AddAccessKey(wire::AddAccessKey { key: Some(key), command_id })),
         is_shown: *key == key.clone().into_new(), text: format_args!("add {key}"),
     }

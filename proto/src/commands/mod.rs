@@ -116,6 +116,9 @@ pub fn attested(
 
 /// The level of a command that may have S3 metadata.
 fn s3_level(metadata: &Option<wire::S3Facts>) -> Level {
+    if metadata.iter().any(|metadata| metadata.is_public) {
+        return Level::PUBLISHING;
+    }
     let encryption = metadata.as_ref().and_then(|metadata| metadata.encryption.as_ref());
     if encryption.is_some_and(|it| it.tenant_key().is_some() || it.plain_size.is_some() || !it.mac.is_empty())
     {

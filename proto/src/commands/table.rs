@@ -41,7 +41,7 @@ commands! {
         CopyObject(copy) {
             call: "copy-object" -> CopyObjectReply, tenant, [Writer, Tenant, Gateway, Operator],
             handler: copy_object -> CopyObject | Failure, id: Some(&copy.command_id),
-            level: if copy.expected.is_some() { Level::RECHECKS } else { s3_level(&copy.s3) },
+            level: s3_level(&copy.s3).max(if copy.expected.is_some() { Level::RECHECKS } else { Level::S3 }),
             audit: None, approval: Approval::None,
         }
         DeleteObject(delete) {
@@ -67,6 +67,11 @@ commands! {
         SetObjectTags(set) {
             call: "set-object-tags" -> SetObjectTagsReply, tenant, [Tenant, Gateway, Operator],
             handler: set_object_tags -> Done, id: Some(&set.command_id), level: Level::S3,
+            audit: None, approval: Approval::None,
+        }
+        SetObjectAccess(set) {
+            call: "set-object-access" -> SetObjectAccessReply, tenant, [Tenant, Gateway, Operator],
+            handler: set_object_access -> Done, id: Some(&set.command_id), level: Level::PUBLISHING,
             audit: None, approval: Approval::None,
         }
         CreateUpload(create) {
@@ -115,7 +120,8 @@ commands! {
         }
         SetBucket(set) {
             call: "set-bucket" -> SetBucketReply, tenant, [Tenant, Gateway, Operator],
-            handler: set_bucket -> Done, id: Some(&set.command_id), level: Level::S3,
+            handler: set_bucket -> Done, id: Some(&set.command_id),
+            level: if set.is_about_publishing() { Level::PUBLISHING } else { Level::S3 },
             audit: Some(record("set-bucket", settings(set, context.level)).charged_to(&set.tenant, Settings)),
             approval: Approval::None,
         }
@@ -128,7 +134,7 @@ commands! {
         AddAccessKey(add) {
             call: "add-access-key" -> AddAccessKeyReply, nobody, [Operator],
             handler: add_access_key -> Done, id: Some(&add.command_id),
-            level: if add.key.iter().any(|key| key.rate_limit.is_some()) { Level::TENANT_LIMITS } else { Level::S3 },
+            level: add.key.as_ref().map_or(Level::S3, wire::AccessKey::level),
             audit: Some(record("add-access-key", add.key.clone().unwrap_or_default())),
             approval: Approval::TwoOperators(Change::AddAccessKey(add.key.clone().unwrap_or_default())),
         }
@@ -239,7 +245,7 @@ commands! {
         // The handlers of the portal write their own audit records, since only the state has the person's name.
         PortalAct(act) {
             call: "portal-act" -> PortalActReply, nobody, [Gateway],
-            handler: portal_act -> PortalAct, id: Some(&act.command_id), level: Level::PORTAL, audit: None, approval: Approval::None,
+            handler: portal_act -> PortalAct, id: Some(&act.command_id), level: act.level(), audit: None, approval: Approval::None,
         }
         ManagePortal(manage) {
             call: "manage-portal" -> ManagePortalReply, nobody, [Operator],

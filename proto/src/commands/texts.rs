@@ -156,6 +156,12 @@ pub(super) fn settings(set: &wire::SetBucket, level: Level) -> String {
         named("encrypts", set.encrypts),
         named("public access", set.public_access.map(|_| "changed")),
         named("owner enforced", set.is_owner_enforced),
+        named(
+            "publishing",
+            set.allows_public.map(|is_allowed| if is_allowed { "allowed" } else { "withdrawn" }),
+        ),
+        named("public by policy", set.policy.as_ref().map(wire::BucketPolicy::exposure)),
+        named("index document", set.website.as_ref().map(|website| quoted(&website.index))),
         named("expiry rules", set.expiry.as_ref().map(|expiry| expiry.rules.len())),
         named("disabled", Some(off).filter(|off| *off != 0)),
         rules().map(rule).collect(),

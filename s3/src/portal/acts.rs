@@ -2,7 +2,7 @@
 
 use env::Env;
 use proto::limits::DAY_MS;
-use proto::portal::{check_key, check_person};
+use proto::portal::{self, check_key, check_person};
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
 use proto::wire::{AccessKey, Grant, PortalAccess, PortalAct, PortalProblem, PortalRefusal, Right};
@@ -13,7 +13,7 @@ use super::{Portal, Result, proofs, unavailable};
 use crate::buckets::check_new_name;
 use crate::keys::{self, Preset};
 
-/// Veeam stores its backups below this prefix, and deletes each version when its lock has ended.
+/// Portals before 0.4.0 let a key with locks delete the versions below this prefix, where Veeam stores its backups.
 const PRUNED_PREFIX: &str = "Veeam/";
 
 impl<E: Env> Portal<E> {
@@ -33,6 +33,7 @@ impl<E: Env> Portal<E> {
             }
             Call::Invite(invite) => {
                 check_person(&invite.name, invite.role())?;
+                portal::check_new_name(&invite.name)?;
                 let (code, invitation) =
                     new_invitation(rng, tenant, &invite.name, invite.role(), self.now_ms());
                 let invited = wire::PortalInvited { code, expires_ms: invitation.expires_ms };
@@ -42,6 +43,12 @@ impl<E: Env> Portal<E> {
             }
             Call::CreateBucket(_) => {
                 act.profile = self.gateway.settings().profile.to_string();
+                return Ok(None);
+            }
+            Call::SetBucket(set) => {
+                act.profile =
+                    set.new.map(|_| self.gateway.settings().profile.to_string()).unwrap_or_default();
+                act.policy = published(set)?;
                 return Ok(None);
             }
             _ => return Ok(None),
@@ -80,28 +87,42 @@ impl<E: Env> Portal<E> {
 /// No level of access configures buckets, since that includes their deletion and their default retention.
 fn grants(create: &wire::PortalCreateKey) -> Result<Vec<Grant>> {
     let bucket = (!create.bucket.is_empty()).then(|| create.bucket.parse::<BucketName>()).transpose()?;
-    let preset = match create.access() {
+    let (preset, further): (_, &[Right]) = match create.access() {
         PortalAccess::Unspecified => {
             return Err(PortalProblem::Invalid.because("the key's access is missing"));
         }
-        PortalAccess::Read => Preset::Read,
-        PortalAccess::Write | PortalAccess::Lock => Preset::Backup,
+        PortalAccess::Read => (Preset::Read, &[]),
+        PortalAccess::Write => (Preset::Backup, &[]),
+        PortalAccess::DeleteVersions => (Preset::Backup, &[Right::DeleteVersions]),
+        PortalAccess::Lock | PortalAccess::LockOnly => (Preset::Backup, &[Right::Lock]),
+        PortalAccess::LockAndDeleteVersions => (Preset::Backup, &[Right::Lock, Right::DeleteVersions]),
     };
     let mut grant = preset.grant(bucket.as_ref(), "");
+    further.iter().for_each(|right| grant.push_rights(*right));
     if create.access() != PortalAccess::Lock {
         return Ok(vec![grant]);
     }
-    grant.push_rights(Right::Lock);
     // With a prefix, this right only deletes versions that have no lock.
     let pruning =
         Grant { prefix: PRUNED_PREFIX.into(), rights: vec![Right::Configure.into()], ..grant.clone() };
     Ok(vec![grant, pruning])
 }
 
+/// The policy of a publication.
+fn published(set: &wire::PortalSetBucket) -> Result<Option<wire::BucketPolicy>> {
+    let publication = set.publishing.as_ref().and_then(|publishing| publishing.publication.as_ref());
+    let Some(wire::PortalPublication { prefix: Some(prefix), lists, .. }) = publication else {
+        return Ok(None);
+    };
+    let policy = crate::policy::of_prefix(&set.name, prefix, *lists);
+    policy.map(Some).map_err(|error| PortalProblem::Invalid.because(error.message))
+}
+
 /// The cluster accepts names that S3 clients cannot use.
 pub(super) fn check_bucket_name(call: &Call) -> Result<()> {
     let name = match call {
         Call::CreateBucket(create) => &create.name,
+        Call::SetBucket(set) if set.new.is_some() => &set.name,
         Call::PreviewRestore(restore) | Call::StartRestore(restore) if !restore.into.is_empty() => {
             &restore.into
         }

@@ -105,7 +105,11 @@ impl<E: Env> Portal<E> {
         acts::check_bucket_name(&call)?;
         match answer? {
             Answer::Preview(first) if is_preview => self.preview(read, first).await.map(Answer::Preview),
+            Answer::Restorable(found) if found.versions.is_empty() => Ok(Answer::Restorable(found)),
             answer if call.is_act() => {
+                if let Answer::Restorable(found) = &answer {
+                    act.versions.clone_from(&found.versions);
+                }
                 let own = self.prepare(&tenant, &call, &mut act).await?;
                 self.submit(act).await.map(|()| own.unwrap_or(answer))
             }

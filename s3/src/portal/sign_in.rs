@@ -25,8 +25,10 @@ pub struct VerifiedToken {
     pub signed_part: Vec<u8>,
     /// The claim `iat`.
     pub issued_ms: u64,
-    /// Whether the claim `acr` has one of the values that administrators need.
+    /// Whether the claims prove the second factor that administrators need.
     pub has_second_factor: bool,
+    /// The claim `email`, which is only shown; or nothing.
+    pub email: String,
 }
 
 impl<E: Env> Portal<E> {
@@ -44,7 +46,8 @@ impl<E: Env> Portal<E> {
             has_second_factor: token.has_second_factor,
             expires_ms: now_ms.saturating_add(TICKET_MS),
         };
-        session.check_new(now_ms)?;
+        // The metadata service applies the limit of its own level.
+        session.check_new(now_ms, proto::Level::NEWEST)?;
         self.spend(Spender::SignIns(token.account.subject), 1)?;
         let request =
             Some(wire::PortalRequest { call: Some(Call::SignIn(Default::default())), ..Default::default() });
@@ -57,7 +60,10 @@ impl<E: Env> Portal<E> {
         let mut found = cluster.read_portal(read).await.map_err(unavailable)?.people.unwrap_or_default();
         let joins = match code {
             "" => None,
-            code => Some(self.accept(found.invitations.pop(), code, &session).await?),
+            code => Some(PortalMember {
+                email: token.email,
+                ..self.accept(found.invitations.pop(), code, &session).await?
+            }),
         };
         let mut memberships = Vec::from_iter(joins.clone());
         for member in found.members {
@@ -92,7 +98,9 @@ impl<E: Env> Portal<E> {
         let mut signed_part = vec![0; 32];
         self.gateway.env().rng().fill(&mut signed_part);
         let (account, issued_ms) = (developer(secret), self.now_ms());
-        self.sign_in(VerifiedToken { account, signed_part, issued_ms, has_second_factor: true }, "").await
+        let token =
+            VerifiedToken { account, signed_part, issued_ms, has_second_factor: true, email: String::new() };
+        self.sign_in(token, "").await
     }
 
     /// The session of a ticket that a gateway has sealed, and that has not expired.

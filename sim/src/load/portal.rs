@@ -71,6 +71,7 @@ fn token(operator: &Client, subject: String) -> VerifiedToken {
         signed_part: operator.env().rng().u64().to_be_bytes().into(),
         issued_ms: operator.now().as_millis(),
         has_second_factor: true,
+        email: String::new(),
     }
 }
 

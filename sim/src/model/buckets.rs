@@ -144,14 +144,30 @@ impl Step<'_> {
             row.quota = changed_quota(row.quota, change.quota);
             row.is_quota_of_tenant = by_tenant && row.quota.is_some();
         }
+        row.allows_public = change.allows_public.unwrap_or(row.allows_public);
+        let has_holder = self
+            .state
+            .buckets
+            .values()
+            .any(|other| other.name == row.name && other.has_short_name && other.clearing.is_none());
+        row.has_short_name |= change.allows_public == Some(true) && !has_holder;
+        let (old, change) = (self.state.settings.get(&row.id).cloned().unwrap_or_default(), change.clone());
+        let public_access = change.public_access.map_or(old.public_access, unless_empty);
+        let takes_policy = row.allows_public && !public_access.is_some_and(|block| block.blocks_policies);
+        let sets_policy = change.policy.clone().and_then(unless_empty).is_some();
+        self.refuse_if(sets_policy && !takes_policy, WrongBucketState, "the bucket takes no policy");
         self.decide()?;
-        let (old, change) = (self.state.settings.remove(&row.id).unwrap_or_default(), change.clone());
+        self.state.settings.remove(&row.id);
+        let echoes = old.echoes.into_iter().filter(|(name, _)| !change.echoes.contains_key(name));
         let new = wire::BucketSettings {
             tags: change.tags.map_or(old.tags, |it| it.tags),
             expiry: change.expiry.map_or(old.expiry, |it| it.rules),
             cors: change.cors.map_or(old.cors, |it| it.rules),
             encrypts: change.encrypts.unwrap_or(old.encrypts),
-            public_access: change.public_access.map_or(old.public_access, unless_empty),
+            public_access,
+            policy: change.policy.map_or(old.policy, unless_empty).filter(|_| row.allows_public),
+            website: change.website.map_or(old.website, unless_empty),
+            echoes: echoes.chain(change.echoes.clone()).filter(|(_, value)| !value.is_empty()).collect(),
             is_owner_enforced: change.is_owner_enforced.unwrap_or(old.is_owner_enforced),
         };
         self.state.settings.extend(unless_empty(new).map(|new| (row.id, new)));

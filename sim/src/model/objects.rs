@@ -1,4 +1,4 @@
-//! Puts, copies, deletes, tags and locks of versions.
+//! Puts, copies, deletes, tags, ACLs and locks of versions.
 
 use bytes::Bytes;
 use proto::ErrorCode::*;
@@ -180,6 +180,27 @@ impl Step<'_> {
         Ok(())
     }
 
+    pub(super) fn set_access(&mut self, set: &wire::SetObjectAccess) -> Ruled {
+        self.writes(&set.tenant);
+        let bucket = self.bucket(&set.tenant, &set.bucket)?;
+        self.check_acl(&bucket, set.is_public);
+        let (name, version) = self.object(bucket.id, &set.key, set.version)?;
+        self.decide()?;
+        self.state.versions.insert(name, Version { is_public: set.is_public, ..version });
+        Ok(())
+    }
+
+    fn check_acl(&mut self, bucket: &BucketRow, is_public: bool) {
+        let settings = self.state.settings.get(&bucket.id);
+        let is_blocked = settings
+            .is_some_and(|it| it.is_owner_enforced || it.public_access.is_some_and(|it| it.blocks_lists));
+        self.refuse_if(
+            is_public && (is_blocked || !bucket.allows_public),
+            WrongBucketState,
+            "the bucket takes no public ACL",
+        );
+    }
+
     pub(super) fn set_lock(&mut self, set: &wire::SetLock) -> Ruled {
         self.concerns(&set.tenant);
         if set.bypass || self.state.restore_of(&set.tenant).is_some() {
@@ -229,10 +250,11 @@ impl Step<'_> {
         self.need(self.state.find(bucket, key, id).filter(|(_, version)| !version.is_marker), NoSuchObject)
     }
 
-    /// Checks the lock and the encryption of a new object.
+    /// Checks the lock, the ACL and the encryption of a new object.
     pub(super) fn check_attributes(&mut self, bucket: &BucketRow, facts: &Option<wire::S3Facts>) {
         self.check_encryption(bucket.id, super::keys::key_of(facts));
         let Some(facts) = facts else { return };
+        self.check_acl(bucket, facts.is_public);
         let encrypts = self.state.settings.get(&bucket.id).is_some_and(|settings| settings.encrypts);
         self.refuse_if(
             encrypts && facts.assumes_plain_bucket,

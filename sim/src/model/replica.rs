@@ -294,7 +294,22 @@ impl Step<'_> {
 
     fn run(&mut self, action: &Action, written: &Written) -> Checked {
         if matches!(action, Action::PortalAct(_) | Action::ManagePortal(_)) {
-            // The model has no members. It only checks that the portal changes no version, no tenant key and no safeguard.
+            // The model has no members. It only checks that the portal destroys no version, and changes no tenant key and no
+            // safeguard. Only an undelete changes versions, and none in a freeze.
+            if let Action::PortalAct(wire::PortalAct { request: Some(request), .. }) = action
+                && matches!(request.call, Some(wire::portal_request::Call::Undelete(_)))
+                && !self.state.is_frozen(&request.tenant)
+            {
+                let (old, new) = (&*self.state, self.found);
+                let is_kept =
+                    |name| new.versions.contains_key(name) || new.deleted.contains_key(&old.path(name));
+                ensure!(
+                    old.versions.keys().all(is_kept),
+                    "an undelete in the portal has destroyed a version"
+                );
+                self.state.versions.clone_from(&new.versions);
+                self.state.deleted.clone_from(&new.deleted);
+            }
             let State { tenants, watches, keys, buckets, settings, tasks, .. } = self.found.clone();
             *self.state = State { tenants, watches, keys, buckets, settings, tasks, ..self.state.clone() };
             return Ok(());

@@ -134,6 +134,7 @@ fn check_bucket(restore: &Restore, was_frozen: bool, old: &BucketRow, new: Optio
         (None, _) => true,
     };
     let is_harmless = keeps_lock
+        && (old.allows_public || !new.allows_public)
         && (restore.unlocks || !is_weaker(default_of(new), default_of(old)))
         && (was_frozen || new.versioning() != Versioning::Never || old.versioning == new.versioning)
         && (!has_quota_of_operator(old) || has_quota_of_operator(new) && old.quota == new.quota);
@@ -241,6 +242,10 @@ impl Past {
             .rev()
             .find(|((tenant, ms), _)| *tenant == task.tenant && *ms <= restore.as_of_ms);
         let Some((_, Some(then))) = then.filter(|_| is_exact) else { return Ok(false) };
+        let is_quota_hit = task.member.is_some() && !restore.into.is_empty() && task.reason.contains("quota");
+        if is_quota_hit && task.state() == TaskState::Failed {
+            return Ok(false);
+        }
         ensure!(task.state() == TaskState::Done, "the restore has failed: {task:?}");
         let empty = Contents::default();
         let [then, now] = [then.clone(), Contents::of_tenant(state, &task.tenant)].map(|mut buckets| {
@@ -274,7 +279,13 @@ impl Past {
 }
 
 fn compare_settings(restore: &Restore, then: &Contents, now: &Contents) -> Checked {
-    same("name and settings", (&now.row.name, &now.settings), (&then.row.name, &then.settings))?;
+    let policy = then.settings.policy.clone().filter(|_| now.row.allows_public);
+    let settings = wire::BucketSettings { policy, ..then.settings.clone() };
+    same("name and settings", (&now.row.name, &now.settings), (&then.row.name, &settings))?;
+    ensure!(
+        then.row.allows_public || !now.row.allows_public,
+        "the bucket was private, and allows public access"
+    );
     // Below level 4, another restore may have enabled versioning without a row in the history.
     let may_lack_history = then.level < 4 && then.row.versioning() == Versioning::Never;
     let (then, now) = (&then.row, &now.row);

@@ -14,9 +14,8 @@ const ADDS: &str = "open-put write-shard commit-object copy-object create-upload
     get-object read-shard list-objects list-versions list-buckets";
 /// A tenant uses its buckets in all other ways, too.
 const USES: &str = "delete-object delete-objects set-object-tags abort-upload list-uploads create-bucket set-bucket \
-    delete-bucket set-lock set-bucket-lock";
-const ONLY_GATEWAYS: &str =
-    "get-objects get-access-key get-cors-rules note-key-use report-sealing-keys portal-act read-portal";
+    delete-bucket set-lock set-bucket-lock set-object-access";
+const ONLY_GATEWAYS: &str = "get-objects get-access-key get-cors-rules get-public-bucket note-key-use report-sealing-keys portal-act read-portal";
 /// A gateway reads the wrapped keys of tenants, and makes their first ones.
 const ENCRYPTS: &str = "get-tenant-keys add-tenant-key";
 const ONLY_NODES: &str =
@@ -76,6 +75,7 @@ pub(crate) fn may_send(identity: &str, call: &Call) -> bool {
 fn may_use_options(role: &str, call: &Call) -> bool {
     match call {
         Call::GetObject(get) if get.row.is_some() => ["reader", "operator"].contains(&role),
+        Call::SetBucket(set) if set.allows_public.is_some() => role == "operator",
         Call::GetObjects(all) => all.gets.iter().all(|get| get.row.is_none()),
         Call::OpenPut(open) if open.is_restore && !open.for_vault => role == "operator",
         Call::OpenPut(wire::OpenPut { for_vault, .. })
@@ -106,6 +106,7 @@ pub(crate) fn bucket_of(action: &Action) -> Option<(&str, &str)> {
         | Action::DeleteObject(wire::DeleteObject { tenant, bucket, .. })
         | Action::DeleteObjects(wire::DeleteObjects { tenant, bucket, .. })
         | Action::SetObjectTags(wire::SetObjectTags { tenant, bucket, .. })
+        | Action::SetObjectAccess(wire::SetObjectAccess { tenant, bucket, .. })
         | Action::SetLock(wire::SetLock { tenant, bucket, .. })
         | Action::CreateUpload(wire::CreateUpload { tenant, bucket, .. })
         | Action::CompleteUpload(wire::CompleteUpload { tenant, bucket, .. })
@@ -129,7 +130,7 @@ pub(crate) fn id_of(action: &Action) -> Option<&bytes::Bytes> {
         };
     }
     of!(CommitObject CopyObject DeleteObject DeleteObjects SetObjectTags SetLock CreateUpload CompleteUpload AbortUpload
-        CreateBucket SetBucket SetBucketLock DeleteBucket CreateTenant SetTenant DeleteTenant AddAccessKey SetAccessKey
+        SetObjectAccess CreateBucket SetBucket SetBucketLock DeleteBucket CreateTenant SetTenant DeleteTenant AddAccessKey SetAccessKey
         DeleteAccessKey Undelete Freeze Thaw SetLossRules BeginRestore CreateProfile BeginTask SetTask Undrain ForgetNode
         SetProfile DeleteProfile SetBucketProfile StartMaintenance EndMaintenance SetNodeLimits
         CopyRows StagePiece MarkCopy NotePull ImportVersions SetSealingKey Rewrap RequireEncryption PortalAct ManagePortal)
@@ -138,7 +139,35 @@ pub(crate) fn id_of(action: &Action) -> Option<&bytes::Bytes> {
 /// The level that the cluster must have reached.
 pub(crate) fn level_of(action: &Action) -> u32 {
     use Action as A;
+    use wire::portal_request::Call as P;
+    let deletes_versions = |key: &wire::AccessKey| {
+        key.grants.iter().any(|it| it.rights.contains(&wire::Right::DeleteVersions.into()))
+    };
     match action {
+        A::CommitObject(wire::CommitObject { s3: Some(facts), .. })
+        | A::CopyObject(wire::CopyObject { s3: Some(facts), .. })
+        | A::CreateUpload(wire::CreateUpload { s3: Some(facts), .. })
+        | A::CompleteUpload(wire::CompleteUpload { s3: Some(facts), .. })
+            if facts.is_public =>
+        {
+            4
+        }
+        A::SetObjectAccess(_) => 4,
+        A::SetBucket(set) if set.allows_public.is_some() || set.policy.is_some() || set.website.is_some() => {
+            4
+        }
+        A::SetBucket(set) if !set.echoes.is_empty() => 4,
+        A::AddAccessKey(wire::AddAccessKey { key: Some(key), .. })
+        | A::PortalAct(wire::PortalAct { key: Some(key), .. })
+            if deletes_versions(key) =>
+        {
+            4
+        }
+        A::PortalAct(wire::PortalAct { request: Some(request), .. })
+            if matches!(request.call, Some(P::Undelete(_) | P::SetBucket(_) | P::DeleteBucket(_))) =>
+        {
+            4
+        }
         A::CommitObject(wire::CommitObject { s3: Some(facts), .. })
         | A::CopyObject(wire::CopyObject { s3: Some(facts), .. })
         | A::CreateUpload(wire::CreateUpload { s3: Some(facts), .. })

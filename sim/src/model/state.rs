@@ -29,6 +29,8 @@ pub(crate) struct Version {
     pub(crate) content_type: String,
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) lock: wire::Lock,
+    /// It has the ACL `public-read`.
+    pub(crate) is_public: bool,
     pub(crate) modified_ms: u64,
     pub(crate) replaced_ms: u64,
     pub(crate) deleted_ms: u64,
@@ -97,6 +99,7 @@ impl Version {
             content_type: content_type.to_owned(),
             tags,
             lock,
+            is_public: facts.iter().any(|it| it.is_public),
             ..Self::default()
         }
     }
@@ -112,6 +115,7 @@ impl Version {
     pub(super) fn content(&self) -> Self {
         Self {
             tags: self.tags.clone(),
+            is_public: self.is_public,
             tenant_key: self.tenant_key,
             ..Self::new(self.size, &self.content_type, &None)
         }

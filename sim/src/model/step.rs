@@ -146,6 +146,7 @@ impl Step<'_> {
             Action::DeleteObject(delete) => self.delete(delete),
             Action::DeleteObjects(delete) => self.delete_many(delete),
             Action::SetObjectTags(set) => self.set_tags(set),
+            Action::SetObjectAccess(set) => self.set_access(set),
             Action::SetLock(set) => self.set_lock(set),
             Action::CreateUpload(create) => self.create_upload(create),
             Action::CompleteUpload(complete) => self.complete_upload(complete),

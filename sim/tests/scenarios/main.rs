@@ -11,6 +11,7 @@ mod outlook;
 mod overdue;
 mod portal;
 mod proofs;
+mod public;
 mod recovery_points;
 mod repairs;
 mod requests;

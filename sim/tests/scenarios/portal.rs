@@ -69,6 +69,7 @@ impl Site {
             signed_part: self.operator.env().rng().u64().to_be_bytes().into(),
             issued_ms: self.operator.now().as_millis(),
             has_second_factor: true,
+            email: String::new(),
         }
     }
 

@@ -81,6 +81,7 @@ impl Attack {
             Call::CompleteUpload(_) => vec![command!(CompleteUpload, key: key, upload: extent.id)],
             Call::AbortUpload(_) => vec![command!(AbortUpload, key: key, upload: extent.id)],
             Call::SetObjectTags(_) => vec![command!(SetObjectTags, key: key, version: version)],
+            Call::SetObjectAccess(_) => vec![command!(SetObjectAccess, key: key, version: version)],
             Call::SetLock(_) => vec![
                 command!(SetLock, key: key, version: version, bypass: true, retention: wire::Retention::default()),
             ],

@@ -41,6 +41,12 @@ fn pages_admit_only_the_right_people() {
     run(&["rights", "forms", "sign_in", "development.Development"]);
 }
 
+/// Lost files come back without a freeze, and buckets get their settings.
+#[test]
+fn an_ordinary_day_needs_no_operator() {
+    run(&["ordinary_day"]);
+}
+
 /// With `cadoled dev --vault`, the pages show the age of the copy.
 #[test]
 #[ignore = "nightly: it starts a second site, and waits for a recovery point"]

@@ -105,6 +105,7 @@ fn unit_tests(s3: &S3, modules: &[&str]) {
 async fn the_gateway_keeps_its_promises() {
     let s3 = S3::start().await;
     unit_tests(&s3, &["listings", "uploads", "downloads", "forms", "inputs", "signatures", "limits.Limits"]);
+    unit_tests(&s3, &["public", "habits"]);
     unit_tests(&s3, &["log", "browser", "proxies.Nginx", "clients.Usual"]);
     unit_tests(&s3, &["overload"]);
 

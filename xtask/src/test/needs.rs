@@ -30,7 +30,7 @@ const NEEDS: [(&str, Provide); 13] = [
         install([&packages::NODE, &packages::HAPROXY, &packages::PGBACKREST])
     }),
     ("clusters::s3::more_programs", tools::link_s3_clients),
-    ("clusters::{library::,objects::programs_of,released::api}", services::build),
+    ("clusters::{library::,objects::programs_of,released::api,services::}", services::build),
 ];
 
 /// Cadole's own programs, with the tests that start them.

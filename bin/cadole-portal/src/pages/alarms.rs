@@ -1,7 +1,7 @@
 //! The states of a tenant that need attention.
 
 use maud::{Markup, html};
-use proto::wire::{KeyNotice, MassDeletion, PortalProblem};
+use proto::wire::{KeyNotice, LedgerStatus, MassDeletion, PortalProblem};
 
 use super::{Page, history, keys, overview};
 use crate::failure::explain;
@@ -40,6 +40,7 @@ pub(super) fn all(page: &Page<'_>) -> Markup {
     let alarms: Vec<_> = [deletion, refused_writes(page), full_quota(page), late_vault(page)]
         .into_iter()
         .flatten()
+        .chain(page.overview.full_buckets.iter().map(|bucket| full_bucket(page, bucket)))
         .chain(keys)
         .collect();
     html! {
@@ -78,22 +79,45 @@ fn refused_writes(page: &Page<'_>) -> Option<Markup> {
         "The service has no more room for your deleted and replaced files, so backups fail. Call support.",
         "Le service n’a plus de place pour vos fichiers supprimés ou remplacés, et les sauvegardes échouent. Appelez l’assistance.",
     );
-    page.tenant.ledger.as_ref()?.is_refused().then(|| notice(Tone::Bad, title, advice))
+    if page.tenant.ledger.as_ref().is_some_and(LedgerStatus::is_refused) {
+        return Some(notice(Tone::Bad, title, advice));
+    }
+    let advice = l.pick(
+        "The service cannot store files at present, so backups fail. Call support.",
+        "Le service ne peut pas enregistrer de fichiers actuellement, et les sauvegardes échouent. Appelez l’assistance.",
+    );
+    // A freeze has its own notice.
+    (page.overview.refuses_puts && !page.is_frozen()).then(|| notice(Tone::Bad, title, advice))
 }
 
 fn full_quota(page: &Page<'_>) -> Option<Markup> {
     let l = page.language;
     let fullest = overview::gauges(&page.tenant).iter().filter_map(overview::Gauge::percent).max();
     let percent = fullest.filter(|percent| *percent >= QUOTA_WARNING_PERCENT)?;
-    let advice = l.pick(
-        "At the quota, new backups fail. Delete what you no longer need, or ask support for more space.",
-        "Une fois le quota atteint, les nouvelles sauvegardes échouent. Supprimez ce qui ne sert plus, ou demandez plus d’espace à l’assistance.",
-    );
-    Some(notice(
-        Tone::Warning,
-        &tr!(l, "{percent}% of the quota is used", "Le quota est utilisé à {percent} %"),
-        advice,
-    ))
+    let title = tr!(l, "{percent}% of the quota is used", "Le quota est utilisé à {percent} %");
+    Some(notice(if percent < 100 { Tone::Warning } else { Tone::Bad }, &title, quota_advice(page)))
+}
+
+fn full_bucket(page: &Page<'_>, bucket: &str) -> Markup {
+    let l = page.language;
+    let title =
+        tr!(l, "The bucket {bucket} is full, or nearly", "Le compartiment {bucket} est plein, ou presque");
+    notice(Tone::Warning, &title, quota_advice(page))
+}
+
+fn quota_advice(page: &Page<'_>) -> Markup {
+    let l = page.language;
+    let older = l.bytes(page.tenant.older_bytes);
+    html! {
+        (l.pick(
+            "At the quota, new backups fail. Delete the files that you no longer need, or ask support for more space.",
+            "Une fois le quota atteint, les nouvelles sauvegardes échouent. Supprimez ce qui ne sert plus, ou demandez plus d’espace à l’assistance.",
+        ))
+        @if page.tenant.older_versions > 0 {
+            (tr!(l, " With versioning, a deleted file still counts: older versions take {older}. ", " Avec le versionnage, un fichier supprimé compte encore : les anciennes versions occupent {older}. "))
+            a href=(page.url("buckets")) { (l.pick("Keep them for a shorter time.", "Conservez-les moins longtemps.")) }
+        }
+    }
 }
 
 fn late_vault(page: &Page<'_>) -> Option<Markup> {

@@ -5,11 +5,10 @@ use proto::BucketName;
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
 use proto::wire::{
-    Bucket, LockMode, PortalBucket, PortalBuckets, PortalCreateBucket, PortalListBuckets, PortalProblem,
-    Versioning,
+    Bucket, LockMode, PortalBucket, PortalBuckets, PortalListBuckets, PortalProblem, Versioning,
 };
 
-use super::{Page, overview};
+use super::{Page, overview, publishing};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
 use crate::view::Language;
@@ -48,48 +47,6 @@ pub(super) async fn list(page: &Page<'_>) -> Outcome {
     }))
 }
 
-pub(super) fn creation_form(page: &Page<'_>) -> Outcome {
-    page.require_administrator()?;
-    let l = page.language;
-    let hint = l.pick(
-        "3 to 63 characters from a–z, 0–9 and the hyphen, such as town-hall-backups. It cannot be changed later.",
-        "De 3 à 63 caractères parmi a–z, 0–9 et le tiret, par exemple sauvegardes-mairie. Il ne pourra plus être modifié.",
-    );
-    let protections = l.pick(
-        [
-            ("plain", "Standard", "Deleted and replaced files can be restored during the recovery period. Suits restic and Nextcloud."),
-            ("versions", "With versioning", "All older versions stay, and count for your quota. Suits rclone."),
-            ("lock", "With versioning and object lock", "Programs such as Veeam can also make files undeletable until a date. This cannot be switched off."),
-        ],
-        [
-            ("plain", "Standard", "Les fichiers supprimés ou remplacés restent restaurables pendant le délai de récupération. Convient à restic et à Nextcloud."),
-            ("versions", "Avec versionnage", "Toutes les anciennes versions sont conservées et comptent dans votre quota. Convient à rclone."),
-            ("lock", "Avec versionnage et verrouillage", "Un logiciel comme Veeam peut aussi rendre des fichiers ineffaçables jusqu’à une date. Ce choix est définitif."),
-        ],
-    );
-    let fields = html! {
-        (page.field("name", l.pick("Name (required)", "Nom (obligatoire)")).hint(hint).input("text", ""))
-        (page.field("protection", "Protection").choices(&protections))
-    };
-    let button = html! { button { (l.pick("Create the bucket", "Créer le compartiment")) } };
-    Ok(page.form(l.pick("Create a bucket", "Créer un compartiment"), "buckets/new", &fields, &button))
-}
-
-pub(super) async fn create(page: &Page<'_>) -> Outcome {
-    let name = new_name(page, "name")?;
-    let (is_versioned, with_lock) = match page.entry("protection") {
-        "plain" => (false, false),
-        "versions" => (true, false),
-        "lock" => (true, true),
-        _ => return Err(page.unknown_choice("protection")),
-    };
-    page.change(Call::CreateBucket(PortalCreateBucket { name, is_versioned, with_lock })).await?;
-    Ok(page.done(
-        "The bucket is created. A program needs an access key to use it.",
-        "Le compartiment est créé. Pour l’utiliser, un logiciel a besoin d’une clé d’accès.",
-    ))
-}
-
 pub(super) fn versioning_form(page: &Page<'_>) -> Outcome {
     page.require_administrator()?;
     page.entry("name").parse::<BucketName>().map_err(|_| PortalProblem::NotFound)?;
@@ -99,8 +56,8 @@ pub(super) fn versioning_form(page: &Page<'_>) -> Outcome {
         (page.hidden("name"))
         (facts([(l.pick("Bucket", "Compartiment"), name(page.entry("name")))]))
         p { (l.pick(
-            "Each deleted or replaced file will stay as an older version, and count for your quota. The portal cannot switch this off.",
-            "Chaque fichier supprimé ou remplacé sera conservé comme ancienne version et comptera dans votre quota. Le portail ne permet pas de revenir sur ce choix.",
+            "Each deleted or replaced file will stay as an older version, and count for your quota. The bucket’s settings limit how long. Versioning cannot be switched off here.",
+            "Chaque fichier supprimé ou remplacé sera conservé comme ancienne version et comptera dans votre quota. Les réglages du compartiment en limitent la durée. Le versionnage ne pourra pas être désactivé ici.",
         )) }
     };
     Ok(page.form(title, "buckets/versioning", &fields, &html! { button { (title) } }))
@@ -137,6 +94,15 @@ pub(super) fn one_or_all(l: Language, bucket: &str) -> &str {
 
 pub(super) async fn all(page: &Page<'_>) -> Result<Vec<Bucket>, Failure> {
     Ok(listed(page).await?.into_iter().filter_map(|listed| listed.bucket).collect())
+}
+
+/// A bucket with all its settings.
+pub(super) async fn one(page: &Page<'_>, name: &str) -> Result<Bucket, Failure> {
+    name.parse::<BucketName>().map_err(|_| PortalProblem::NotFound)?;
+    match page.read(Call::Bucket(name.to_owned())).await? {
+        Answer::Bucket(bucket) => Ok(bucket),
+        _ => Err(unexpected()),
+    }
 }
 
 /// The names of the buckets that have expiry rules.
@@ -179,6 +145,10 @@ fn row(page: &Page<'_>, listed: &PortalBucket) -> Option<[Markup; 5]> {
         (name(&bucket.name))
         @if bucket.encrypts { small { (l.pick("Encrypted by default", "Chiffré par défaut")) } }
         @if listed.expiry_rules > 0 { small { (l.pick("Expiry rules: ", "Règles d’expiration : ")) (listed.expiry_rules) } }
+        (publishing::mark(l, bucket))
+        @if page.administers() && page.has_self_service() {
+            (action(&page.url_with("buckets/settings", "name", &bucket.name), l.pick("Settings", "Réglages"), &bucket.name))
+        }
     };
     let content = html! {
         (l.bytes(bucket.bytes))

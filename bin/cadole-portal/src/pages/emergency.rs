@@ -13,6 +13,9 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     let restores = restore::latest(page).await?;
     Ok(page.section(&html! {
         @if let Some(alarm) = &page.ledger.alarm { (alarms::mass_deletion(page, alarm)) }
+        @if page.ledger.alarm.is_none() && !page.is_frozen() && page.has_self_service() {
+            p { a href=(page.url("files")) { (page.language.pick("A few lost files come back without a freeze.", "Quelques fichiers perdus se retrouvent sans gel.")) } }
+        }
         // Until the freeze, its button comes first.
         @if page.is_frozen() { (restores) (steps(page)) } @else { (steps(page)) (restores) }
     }))

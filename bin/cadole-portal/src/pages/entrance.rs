@@ -7,6 +7,7 @@ use crate::failure::Failure;
 use crate::sign_in::Session;
 use crate::view::elements::{detail, name};
 use crate::view::layout::{Layout, sign_in_link};
+use crate::web::fields::link;
 use crate::web::response::{Response, redirect};
 use crate::web::visit::Visit;
 
@@ -67,14 +68,53 @@ pub(crate) fn failed(visit: &Visit<'_>, failure: &Failure) -> Response {
     response
 }
 
+/// A sign-in that has failed. `other_account` ends the provider's session, which would return the same account again.
+pub(crate) fn refused(
+    visit: &Visit<'_>,
+    failure: &Failure,
+    invitation: &str,
+    other_account: Option<&str>,
+) -> Response {
+    let l = visit.language;
+    let is_open =
+        !invitation.is_empty() && !matches!(failure, Failure::Refused(PortalProblem::BadInvitation, _));
+    let content = html! {
+        (explanation(visit, failure))
+        @if is_open {
+            p { a.button href=(link("/invitation", [("code", invitation)])) { (l.pick("Back to the invitation", "Revenir à l’invitation")) } }
+        } @else {
+            (sign_in(visit))
+        }
+        @if let Some(address) = other_account {
+            p { a.button.secondary href=(address) { (l.pick("Use another account", "Utiliser un autre compte")) } }
+            @if is_open { small { (l.pick("Then open the link of your invitation again.", "Rouvrez ensuite le lien de votre invitation.")) } }
+        }
+    };
+    let mut response = respond(visit, visit.session.as_deref(), failure.explain(l).0, &content);
+    *response.status_mut() = failure.status();
+    response
+}
+
+fn explanation(visit: &Visit<'_>, failure: &Failure) -> Markup {
+    let l = visit.language;
+    html! {
+        p { (failure.explain(l).1) (detail(l, failure)) }
+        @if let Failure::UnknownAccount(Some(email)) = failure { p { (l.pick("Account: ", "Compte : ")) (name(email)) } }
+    }
+}
+
 /// Explains a failure, and offers the next step.
 pub(super) fn advice(visit: &Visit<'_>, failure: &Failure, back: &str) -> Markup {
     let l = visit.language;
     html! {
-        p { (failure.explain(l).1) (detail(l, failure)) }
-        @if let Failure::UnknownAccount(Some(email)) = failure { p { (l.pick("Account: ", "Compte : ")) (name(email)) } }
+        (explanation(visit, failure))
         @match failure {
-            Failure::Refused(PortalProblem::TicketEnded | PortalProblem::BadToken, _) => (sign_in(visit)),
+            Failure::Refused(PortalProblem::TicketEnded | PortalProblem::BadToken, _) => {
+                (sign_in(visit))
+                @if visit.portal.provider.is_some() {
+                    form method="post" action="/sign-out" { button.secondary { (l.pick("Sign out", "Se déconnecter")) } }
+                }
+            },
             _ => a.button.secondary href=(back) { (l.pick("Back", "Retour")) },
         }
     }

@@ -97,6 +97,7 @@ fn act(l: Language, act: &str) -> &str {
         "freeze" => l.pick("Freeze", "Gel du stockage"),
         "thaw" => l.pick("End of the freeze", "Levée du gel"),
         "restore" => l.pick("Restore", "Restauration"),
+        "undelete" => l.pick("Restore of files", "Restauration de fichiers"),
         "create-bucket" => l.pick("Creation of a bucket", "Création d’un compartiment"),
         "enable-versioning" => l.pick("Start of versioning", "Activation du versionnage"),
         "set-bucket" => l.pick("Change of a bucket", "Modification d’un compartiment"),

@@ -11,8 +11,8 @@ use proto::wire::{
 use super::{Page, buckets, programs};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
-use crate::view::Language;
 use crate::view::elements::{Tone, action, badge, copyable, facts, name, notice, table};
+use crate::view::{Language, typed};
 use crate::web::response::Outcome;
 
 const DAYS_MAX: u32 = 365;
@@ -53,22 +53,31 @@ pub(super) async fn creation_form(page: &Page<'_>) -> Outcome {
         "Une clé limitée à un compartiment fait moins de dégâts en cas de vol.",
     );
     let bucket = buckets::choice(page, advice).await?;
-    let accesses = l.pick(
+    let mut accesses = Vec::from(l.pick(
         [
-            ("write", "Read, write and delete", "For restic, rclone and Nextcloud."),
-            ("lock", "Read, write, delete and lock", "For immutable backups, such as those of Veeam."),
+            ("write", "Read, write and delete", "For restic, rclone, Nextcloud, PeerTube and Mastodon."),
+            ("versions", "The same, and delete older versions", "For Grist and La Suite."),
+            ("lock-only", "Read, write, delete and lock", "For Kopia with locks."),
+            (
+                "lock",
+                "Read, write, delete, lock, and delete unlocked versions",
+                "For the immutable backups of Veeam.",
+            ),
             ("read", "Only read", "To check or to fetch files."),
         ],
         [
-            ("write", "Lire, écrire et supprimer", "Pour restic, rclone et Nextcloud."),
+            ("write", "Lire, écrire et supprimer", "Pour restic, rclone, Nextcloud, PeerTube et Mastodon."),
+            ("versions", "De même, et supprimer les anciennes versions", "Pour Grist et La Suite."),
+            ("lock-only", "Lire, écrire, supprimer et verrouiller", "Pour Kopia avec verrouillage."),
             (
                 "lock",
-                "Lire, écrire, supprimer et verrouiller",
-                "Pour les sauvegardes immuables, comme celles de Veeam.",
+                "Lire, écrire, supprimer, verrouiller, et supprimer les versions non verrouillées",
+                "Pour les sauvegardes immuables de Veeam.",
             ),
             ("read", "Lire seulement", "Pour vérifier ou récupérer des fichiers."),
         ],
-    );
+    ));
+    accesses.retain(|choice| page.has_self_service() || !["versions", "lock-only"].contains(&choice.0));
     let fields = html! {
         (page.field("description", l.pick("Purpose (required)", "Usage (obligatoire)")).hint(example).input("text", ""))
         (bucket)
@@ -91,6 +100,9 @@ pub(super) async fn create(page: &Page<'_>) -> Outcome {
     let access = match page.entry("access") {
         "read" => PortalAccess::Read,
         "write" => PortalAccess::Write,
+        "versions" => PortalAccess::DeleteVersions,
+        "lock-only" => PortalAccess::LockOnly,
+        "lock" if page.has_self_service() => PortalAccess::LockAndDeleteVersions,
         "lock" => PortalAccess::Lock,
         _ => return Err(page.unknown_choice("access")),
     };
@@ -166,7 +178,7 @@ async fn chosen(page: &Page<'_>) -> Result<Markup, Failure> {
     Ok(html! { (page.hidden("id")) (facts(summary(page, &key).into_iter().chain([used]))) })
 }
 
-/// The portal keeps no secret, so this is the answer to the form itself.
+/// The portal stores no secret, so this is the answer to the form itself.
 fn show_secret(page: &Page<'_>, answer: Answer, advice: &Markup) -> Outcome {
     let Answer::NewKey(new) = answer else { return Err(unexpected()) };
     let (l, key, endpoint) =
@@ -199,21 +211,21 @@ fn replacement_advice(l: Language) -> Markup {
 fn days_field(page: &Page<'_>) -> Markup {
     let l = page.language;
     let hint = l.pick(
-        "At most 365. The overview warns you 30 days before the end.",
-        "365 au plus. La vue d’ensemble vous avertit 30 jours avant l’expiration.",
+        "For example 90 days or 6 months; at most 1 year. The overview warns you 30 days before the end.",
+        "Par exemple 90 jours ou 6 mois ; 1 an au plus. La vue d’ensemble vous avertit 30 jours avant l’expiration.",
     );
-    page.field("days", l.pick("Validity in days (required)", "Validité en jours (obligatoire)"))
+    page.field("days", l.pick("Validity (required)", "Validité (obligatoire)"))
         .hint(hint)
-        .input("number", &DAYS_MAX.to_string())
+        .input("text", l.pick("1 year", "1 an"))
 }
 
 fn days(page: &Page<'_>) -> Result<u32, Failure> {
-    let days = page.entry("days").parse().ok().filter(|days| (1..=DAYS_MAX).contains(days));
+    let days = typed::days(page.entry("days")).filter(|days| (1..=DAYS_MAX).contains(days));
     days.ok_or_else(|| {
         page.mistake(
             "days",
-            "Enter a number of days from 1 to 365.",
-            "Saisissez un nombre de jours entre 1 et 365.",
+            "Enter a duration from 1 to 365 days, such as 90 days or 6 months.",
+            "Saisissez une durée de 1 à 365 jours, par exemple 90 jours ou 6 mois.",
         )
     })
 }
@@ -258,6 +270,9 @@ fn rights(l: Language, key: &AccessKey) -> Markup {
         Right::Write => l.pick("write", "écrire"),
         Right::Delete => l.pick("delete", "supprimer"),
         Right::List => l.pick("list", "lister"),
+        Right::DeleteVersions => {
+            l.pick("delete unlocked versions", "supprimer les versions non verrouillées")
+        }
         // A right for a prefix does not cover the bucket's settings.
         Right::Configure if has_prefix => {
             l.pick("delete unlocked versions", "supprimer les versions non verrouillées")

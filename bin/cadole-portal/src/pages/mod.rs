@@ -3,17 +3,22 @@
 //! A page hides the acts that a person may not do. But each form that arrives goes to a gateway, which decides and records it.
 
 mod alarms;
+mod bucket_settings;
 mod buckets;
 mod emergency;
 pub(crate) mod entrance;
 mod export;
+mod files;
+mod folder;
 mod history;
 mod keys;
+mod new_bucket;
 mod overview;
 mod page;
 mod people;
 mod preview;
 mod programs;
+mod publishing;
 mod restore;
 mod settings;
 
@@ -31,13 +36,16 @@ pub(crate) async fn route(visit: &Visit<'_>, verb: Verb) -> Outcome {
     let mut page = Page::open(visit, tenant, Section::of(path)).await?;
     let outcome = match verb {
         Verb::Get => show(&page, path).await,
-        Verb::Post => match submit(&page, path).await {
-            Err(failure) if failure.keeps_form() => {
-                page.failure = Some(failure);
-                show(&page, path).await
-            }
-            outcome => outcome,
-        },
+        Verb::Post => submit(&page, path).await,
+    };
+    let outcome = match outcome {
+        Err(failure)
+            if failure.keeps_form() && (verb == Verb::Post || matches!(failure, Failure::Field { .. })) =>
+        {
+            page.failure = Some(failure);
+            show(&page, path).await
+        }
+        outcome => outcome,
     };
     match outcome {
         Ok(_) | Err(Failure::Refused(PortalProblem::TicketEnded, _)) => outcome,
@@ -49,7 +57,14 @@ async fn show(page: &Page<'_>, path: &str) -> Outcome {
     match path {
         "" | "export" => overview::show(page).await,
         "buckets" => buckets::list(page).await,
-        "buckets/new" => buckets::creation_form(page),
+        "buckets/new" => new_bucket::form(page),
+        "buckets/settings" | "buckets/keep" | "buckets/cors" | "buckets/public" => {
+            bucket_settings::show(page).await
+        }
+        "buckets/delete" => bucket_settings::deletion_form(page).await,
+        "files" => files::search(page).await,
+        "files/versions" => files::versions(page).await,
+        "files/folder" => folder::preview(page).await,
         "buckets/versioning" => buckets::versioning_form(page),
         "keys" => keys::list(page).await,
         "keys/new" => keys::creation_form(page).await,
@@ -69,7 +84,13 @@ async fn show(page: &Page<'_>, path: &str) -> Outcome {
 async fn submit(page: &Page<'_>, path: &str) -> Outcome {
     match path {
         "export" => export::download(page).await,
-        "buckets/new" => buckets::create(page).await,
+        "buckets/new" => new_bucket::create(page).await,
+        "buckets/keep" => bucket_settings::set_keeping(page).await,
+        "buckets/cors" => bucket_settings::set_origins(page).await,
+        "buckets/public" => publishing::set(page).await,
+        "buckets/delete" => bucket_settings::delete(page).await,
+        "files/versions" => files::restore(page).await,
+        "files/folder" => folder::restore(page).await,
         "buckets/versioning" => buckets::enable_versioning(page).await,
         "keys/new" => keys::create(page).await,
         "keys/replace" => keys::replace(page).await,

@@ -5,7 +5,7 @@ use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
 use proto::wire::{PortalEmpty, PortalUsageDay, Tenant};
 
-use super::{Page, alarms};
+use super::{Page, alarms, files};
 use crate::gateways::unexpected;
 use crate::view::elements::table;
 use crate::view::{Language, chart, form, tr};
@@ -23,6 +23,10 @@ pub(super) struct Gauge {
 impl Gauge {
     pub(super) fn percent(&self) -> Option<u64> {
         Some(self.used.saturating_mul(100).checked_div(self.quota?).unwrap_or(100))
+    }
+
+    pub(super) fn has_room_for(&self, more: u64) -> bool {
+        self.quota.is_none_or(|quota| self.used.saturating_add(more) <= quota)
     }
 
     fn show(&self, l: Language, written: fn(Language, u64) -> String) -> Markup {
@@ -54,7 +58,12 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     let Answer::Usage(usage) = page.read(Call::Usage(PortalEmpty {})).await? else {
         return Err(unexpected());
     };
-    Ok(page.section(&html! { (alarms::all(page)) (figures(page)) (usage_over_time(page, &usage.days)) }))
+    Ok(page.section(&html! {
+        (alarms::all(page))
+        (figures(page))
+        @if page.administers() && page.has_self_service() { (files::search_form(page)) }
+        (usage_over_time(page, &usage.days))
+    }))
 }
 
 /// The age of the vault's copy.

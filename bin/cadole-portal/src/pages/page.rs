@@ -2,13 +2,16 @@
 
 use std::num::NonZeroU64;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use maud::{Markup, html};
-use proto::TenantName;
+use proto::portal::DAYS_MAX;
+use proto::prost::Message;
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
 use proto::wire::{
     Ledger, PortalEmpty, PortalMember, PortalOverview, PortalProblem, PortalRequest, PortalRole, Tenant,
 };
+use proto::{Level, TenantName};
 
 use super::{alarms, entrance, people};
 use crate::failure::Failure;
@@ -17,7 +20,7 @@ use crate::sign_in::Session;
 use crate::view::elements::{Tone, detail, name, notice};
 use crate::view::form::{self, Field};
 use crate::view::layout::Layout;
-use crate::view::{Language, zoned};
+use crate::view::{Language, typed, zoned};
 use crate::web::fields::link;
 use crate::web::response::{Response, redirect};
 use crate::web::visit::Visit;
@@ -30,8 +33,9 @@ pub(super) struct Section {
     french: &'static str,
 }
 
-const SECTIONS: [Section; 6] = [
+const SECTIONS: [Section; 7] = [
     Section { path: "", english: "Overview", french: "Vue d’ensemble" },
+    Section { path: "files", english: "Lost files", french: "Fichiers perdus" },
     Section { path: "buckets", english: "Buckets", french: "Compartiments" },
     Section { path: "keys", english: "Access keys", french: "Clés d’accès" },
     Section { path: "people", english: "People", french: "Personnes" },
@@ -94,10 +98,44 @@ impl<'a> Page<'a> {
         self.visit.portal.gateways.call(request(self.session, &self.tenant.name, 0, call)).await
     }
 
-    /// Makes the call of a form, at most once.
+    /// Makes the call of a form, at most once. A form that is sent again with other entries counts as another one.
     pub(super) async fn change(&self, call: Call) -> Result<Answer, Failure> {
-        let form_id: NonZeroU64 = self.entry("form").parse().map_err(|_| Failure::ForeignForm)?;
-        self.visit.portal.gateways.call(request(self.session, &self.tenant.name, form_id.get(), call)).await
+        let form: NonZeroU64 = self.entry("form").parse().map_err(|_| Failure::ForeignForm)?;
+        let mut request = request(self.session, &self.tenant.name, form.get(), call);
+        let content = PortalRequest { ticket: String::new(), ..request.clone() }.encode_to_vec();
+        request.form_id =
+            digest(&SHA256, &content).as_ref().iter().fold(0, |id, byte| id << 8 | u64::from(*byte)) | 1;
+        let gateways = self.visit.portal.gateways.clone();
+        self.session.answers.once(request.form_id, async move { gateways.call(request).await }).await
+    }
+
+    /// Whether the cluster and the gateway let members restore files and change settings.
+    pub(super) fn has_self_service(&self) -> bool {
+        self.overview.level >= Level::SELF_SERVICE.number()
+    }
+
+    /// The same as [`require_administrator`](Self::require_administrator), for a page that needs such a cluster.
+    pub(super) fn require_self_service(&self) -> Result<(), Failure> {
+        self.require_administrator()?;
+        if self.has_self_service() {
+            return Ok(());
+        }
+        Err(Failure::Refused(
+            PortalProblem::Forbidden,
+            "this needs level 4: ask an operator to finish the upgrade".to_owned(),
+        ))
+    }
+
+    /// A duration in a field of the form. `None` if the field is empty.
+    pub(super) fn days(&self, name: &'static str) -> Result<Option<u32>, Failure> {
+        let Some(text) = Some(self.entry(name)).filter(|text| !text.is_empty()) else { return Ok(None) };
+        typed::days(text).filter(|days| (1..=DAYS_MAX).contains(days)).map(Some).ok_or_else(|| {
+            self.mistake(
+                name,
+                "Enter a duration such as 90 days, 6 months or 1 year.",
+                "Saisissez une durée, par exemple 90 jours, 6 mois ou 1 an.",
+            )
+        })
     }
 
     /// Refuses to show a form that the gateway would not accept from this person.
@@ -165,8 +203,12 @@ impl<'a> Page<'a> {
 
     /// Returns to the section, which shows the confirmation.
     pub(super) fn done(&self, english: &'static str, french: &'static str) -> Response {
+        self.done_at(&self.url(self.section.path), english, french)
+    }
+
+    pub(super) fn done_at(&self, url: &str, english: &'static str, french: &'static str) -> Response {
         self.session.confirm(self.language.pick(english, french));
-        redirect(&self.url(self.section.path))
+        redirect(url)
     }
 
     /// The main page of the section.

@@ -22,6 +22,9 @@ struct Person {
     role: PortalRole,
     invited_by: String,
     presence: Markup,
+    /// The address of the account that has accepted the invitation, if it is known.
+    email: String,
+    is_member: bool,
 }
 
 pub(super) async fn list(page: &Page<'_>) -> Outcome {
@@ -78,6 +81,9 @@ pub(super) async fn invite(page: &Page<'_>) -> Outcome {
             "Saisissez un nom de 100 caractères au plus.",
         ));
     }
+    if proto::portal::check_new_name(person).is_err() {
+        return Err(page.mistake("name", "Enter the person’s own name.", "Saisissez le nom de la personne."));
+    }
     let role = match page.entry("role") {
         "member" => PortalRole::Member,
         "administrator" => PortalRole::Administrator,
@@ -102,11 +108,10 @@ pub(super) async fn invite(page: &Page<'_>) -> Outcome {
 pub(super) async fn removal_form(page: &Page<'_>) -> Outcome {
     page.require_administrator()?;
     let l = page.language;
-    let person = read(page)
-        .await?
-        .into_iter()
-        .find(|person| person.id == page.entry("id"))
-        .ok_or(PortalProblem::NotFound)?;
+    let people = read(page).await?;
+    let person = people.iter().find(|person| person.id == page.entry("id")).ok_or(PortalProblem::NotFound)?;
+    let cancelled =
+        people.iter().filter(|other| person.is_member && !other.is_member && other.invited_by == person.name);
     let fields = html! {
         (page.hidden("id"))
         (summary(l, &person.name, person.role))
@@ -114,6 +119,11 @@ pub(super) async fn removal_form(page: &Page<'_>) -> Outcome {
             "The person loses access to the portal at once. Access keys keep working: replace those that the person knows.",
             "Cette personne perd aussitôt l’accès au portail. Les clés d’accès restent valables : remplacez celles qu’elle connaît.",
         )) }
+        @for other in cancelled {
+            (notice(Tone::Warning, l.pick("An invitation by this person ends, too", "Une invitation de cette personne sera aussi annulée"), html! {
+                (name(&other.name)) (l.pick(" will need a new one.", " devra en recevoir une nouvelle."))
+            }))
+        }
     };
     let button = html! { button.danger { (l.pick("Remove the access", "Retirer l’accès")) } };
     Ok(page.form(
@@ -153,6 +163,8 @@ async fn read(page: &Page<'_>) -> Result<Vec<Person>, Failure> {
         id: member.id,
         name: member.name,
         invited_by: member.invited_by,
+        email: member.email,
+        is_member: true,
     });
     let invited = invitations.into_iter().map(|invitation| Person {
         role: invitation.role(),
@@ -163,13 +175,19 @@ async fn read(page: &Page<'_>) -> Result<Vec<Person>, Failure> {
         id: invitation.id,
         name: invitation.name,
         invited_by: invitation.invited_by,
+        email: String::new(),
+        is_member: false,
     });
     Ok(members.chain(invited).collect())
 }
 
 fn row(page: &Page<'_>, person: Person) -> [Markup; 5] {
     let l = page.language;
-    let title = html! { (name(&person.name)) @if person.id == page.member.id { " " (badge(Tone::Neutral, l.pick("You", "Vous"))) } };
+    let title = html! {
+        (name(&person.name))
+        @if person.id == page.member.id { " " (badge(Tone::Neutral, l.pick("You", "Vous"))) }
+        @if !person.email.is_empty() { small { (name(&person.email)) } }
+    };
     let actions = html! {
         @if page.administers() { (action(&page.url_with("people/remove", "id", &person.id), l.pick("Remove", "Retirer"), &person.name)) }
     };

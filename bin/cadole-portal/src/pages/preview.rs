@@ -4,16 +4,21 @@ use maud::{Markup, html};
 use proto::Level;
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
-use proto::wire::{BucketChange, PlanRestoreReply, PortalProblem, Restore, RestoreCounts};
+use proto::wire::{
+    Bucket, BucketChange, PlanRestoreReply, PortalListHistory, PortalProblem, Restore, RestoreCounts,
+};
 
 use super::restore::{self, FIELDS};
-use super::{Page, buckets, settings};
-use crate::failure::explain;
+use super::{Page, buckets, overview, publishing, settings};
+use crate::failure::{Failure, explain};
 use crate::gateways::unexpected;
 use crate::view::elements::{Tone, facts, name, notice};
-use crate::view::{Language, tr, zoned};
+use crate::view::{DAY_MS, Language, tr, zoned};
 use crate::web::fields::link;
 use crate::web::response::Outcome;
+
+/// Changes of settings count as a part of an attack for this time before it.
+const LOOK_BACK_MS: u64 = 7 * DAY_MS;
 
 pub(super) async fn show(page: &Page<'_>) -> Outcome {
     let (l, restore) = (page.language, restore::requested(page)?);
@@ -21,6 +26,8 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
         return Err(unexpected());
     };
     let restore = restore.of("", Level::HISTORIES);
+    let choices = link(&page.url("emergency/restore"), FIELDS.map(|field| (field, page.entry(field))));
+    page.session.set_draft(Some(choices.clone()));
     let counts = plan.progress.take().and_then(|progress| progress.counts).unwrap_or_default();
     let needs_freeze = restore.into.is_empty() && !page.is_frozen();
     let brings_versions = restore.into.is_empty() && counts.objects + counts.older_versions > 0;
@@ -30,12 +37,15 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     for now in plan.buckets.iter().filter(has_only_later_rules).flat_map(|change| &change.now) {
         expiring.retain(|name| *name != now.name);
     }
+    let obstacle = obstacle_to_copy(page, &restore, &plan, &counts);
     let fields = html! {
         @for field in FIELDS { (page.hidden(field)) }
         input type="hidden" name="versions" value=(counts.versions_read);
         input type="hidden" name="bytes" value=(counts.bytes);
         p { (l.pick("Nothing has been changed yet.", "Rien n’a encore été modifié.")) }
         (warnings(page, &restore, &plan))
+        @if restore.into.is_empty() { (publications(page, &restore, &plan).await?) (earlier_moment(page, &restore).await?) }
+        @if let Some((title, advice)) = obstacle { (notice(Tone::Bad, title, advice)) }
         @if !expiring.is_empty() {
             @let names = expiring.join(", ");
             (notice(Tone::Warning, l.pick("Old files may expire again", "D’anciens fichiers peuvent expirer de nouveau"), tr!(l,
@@ -52,8 +62,8 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     };
     let buttons = html! {
         @if needs_freeze { a.button.danger href=(page.url("emergency/freeze")) { (l.pick("Freeze the storage", "Geler le stockage")) } }
-        @else { button.danger[restore.removes_newer] { (l.pick("Start the restore", "Lancer la restauration")) } }
-        a.button.secondary href=(link(&page.url("emergency/restore"), FIELDS.map(|field| (field, page.entry(field))))) {
+        @else if obstacle.is_none() { button.danger[restore.removes_newer] { (l.pick("Start the restore", "Lancer la restauration")) } }
+        a.button.secondary href=(choices) {
             (l.pick("Change my choices", "Modifier mes choix"))
         }
     };
@@ -62,6 +72,81 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
         "emergency/restore",
         &fields,
         &buttons,
+    ))
+}
+
+/// The reason why a copy would fail, or would make nothing.
+fn obstacle_to_copy(
+    page: &Page<'_>,
+    restore: &Restore,
+    plan: &PlanRestoreReply,
+    counts: &RestoreCounts,
+) -> Option<(&'static str, &'static str)> {
+    let (l, [bytes, versions]) = (page.language, overview::gauges(&page.tenant));
+    if restore.into.is_empty() {
+        None
+    } else if plan.is_done && counts.objects == 0 {
+        Some(l.pick(
+            ("There is nothing to copy", "The bucket had no such file at that moment, or did not exist. Check the date and the time."),
+            ("Il n’y a rien à copier", "Le compartiment ne contenait pas ces fichiers à ce moment, ou n’existait pas. Vérifiez la date et l’heure."),
+        ))
+    } else {
+        (!bytes.has_room_for(counts.bytes) || !versions.has_room_for(counts.objects)).then_some(l.pick(
+            (
+                "The copy does not fit into your quota",
+                "Copy one folder, restore in place, or ask support for more space.",
+            ),
+            (
+                "La copie dépasse votre quota",
+                "Copiez un seul dossier, restaurez sur place, ou demandez plus d’espace à l’assistance.",
+            ),
+        ))
+    }
+}
+
+/// Warns of each bucket that is public after the restore.
+async fn publications(
+    page: &Page<'_>,
+    restore: &Restore,
+    plan: &PlanRestoreReply,
+) -> Result<Markup, Failure> {
+    let mut present = buckets::all(page).await?;
+    present.retain(|now| restore.bucket.is_empty() || now.name == restore.bucket);
+    let after = |now: &Bucket| {
+        let change = plan.buckets.iter().find(|change| change.now.iter().any(|it| it.name == now.name));
+        let after = change.and_then(|change| change.outcome(!restore.prefix.is_empty())).unwrap_or(now);
+        Bucket { is_open_at_gateway: now.is_open_at_gateway, ..after.clone() }
+    };
+    Ok(html! { @for now in &present { (publishing::warning(page.language, &after(now))) } })
+}
+
+/// The source of an alarm may have changed settings before its first deletion. This offers the moment before those changes.
+async fn earlier_moment(page: &Page<'_>, restore: &Restore) -> Result<Markup, Failure> {
+    let suspect = page.ledger.alarm.as_ref().and_then(|alarm| alarm.actor.as_ref());
+    if suspect.is_none() || !restore.prefix.is_empty() {
+        return Ok(html! {});
+    }
+    let Answer::History(history) = page.read(Call::History(PortalListHistory::default())).await? else {
+        return Err(unexpected());
+    };
+    let recent_ms = restore.as_of_ms.saturating_sub(LOOK_BACK_MS)..=restore.as_of_ms;
+    let changes =
+        history.events.iter().filter(|it| it.actor.as_ref() == suspect && recent_ms.contains(&it.time_ms));
+    let Some(first_ms) = changes.map(|event| event.time_ms).min() else { return Ok(html! {}) };
+    let (l, before) = (page.language, zoned(first_ms.saturating_sub(1), &page.visit.portal.zone));
+    let [date, time] = ["%F", "%T"].map(|format| before.strftime(format).to_string());
+    let fields = FIELDS
+        .map(|field| (field, page.entry(field)))
+        .into_iter()
+        .chain([("date", &*date), ("time", &*time)]);
+    let first = page.time(first_ms);
+    Ok(notice(
+        Tone::Warning,
+        l.pick("The attack may have begun earlier", "L’attaque a pu commencer plus tôt"),
+        html! {
+            (tr!(l, "The source of the alarm has changed settings since {first}. ", "L’origine de l’alerte a modifié des réglages dès le {first}. "))
+            a href=(link(&page.url("emergency/restore"), fields)) { (l.pick("Choose the moment before that.", "Choisir le moment qui précède.")) }
+        },
     ))
 }
 
@@ -125,6 +210,13 @@ fn effects(page: &Page<'_>, restore: &Restore, counts: &RestoreCounts) -> Markup
         (l.pick("Older versions to restore", "Anciennes versions à restaurer"), counts.older_versions),
         (l.pick("Newer versions to delete", "Versions plus récentes à supprimer"), counts.removed_versions),
         (l.pick("Files whose tags return", "Fichiers dont les étiquettes sont rétablies"), counts.tags),
+        (
+            l.pick(
+                "Files that become public or private again",
+                "Fichiers qui redeviennent publics ou privés",
+            ),
+            counts.acls,
+        ),
         (l.pick("Locks that return", "Verrous rétablis"), counts.locks),
         (l.pick("Later locks that stay", "Verrous plus récents maintenus"), counts.locks_kept),
         (

@@ -101,8 +101,8 @@ impl<'a> Settings<'a> {
             )) }
             div id="veeam" lang="en" translate="no" { (facts(entries.map(|(label, value)| (label, html! { code { (name(value)) } })))) }
             p { (l.pick(
-                "Immutable backups need a bucket with object lock, and a key that may lock.",
-                "Les sauvegardes immuables exigent un compartiment avec verrouillage et une clé autorisée à verrouiller.",
+                "Immutable backups need a bucket with object lock, and a key that may lock and delete versions. The bucket must have no duration for locks or for older versions.",
+                "Les sauvegardes immuables exigent un compartiment avec verrouillage et une clé autorisée à verrouiller et à supprimer des versions. Le compartiment ne doit avoir aucune durée de verrouillage ni de conservation.",
             )) }
         }
     }

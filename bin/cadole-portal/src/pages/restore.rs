@@ -1,6 +1,6 @@
 //! A restore to a point in time: its form, its start and its progress.
 
-use jiff::civil::{Date, DateTime, Time};
+use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use proto::wire::portal_reply::Answer;
@@ -11,14 +11,19 @@ use super::{Page, buckets};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
 use crate::view::elements::{Tone, badge, name, table};
-use crate::view::{Language, tr, zoned};
-use crate::web::response::Outcome;
+use crate::view::{Language, tr, typed, zoned};
+use crate::web::response::{Outcome, redirect};
 
 /// The fields of the form.
 pub(super) const FIELDS: [&str; 6] = ["date", "time", "bucket", "path", "mode", "into"];
 
 pub(super) async fn form(page: &Page<'_>) -> Outcome {
     page.require_administrator()?;
+    // The Back button and the way through a freeze lead here without the entries.
+    let draft = page.session.draft().filter(|draft| draft.starts_with(&page.url("")));
+    if let Some(draft) = draft.filter(|_| !page.visit.is_form() && !page.visit.fields.has("mode")) {
+        return Ok(redirect(&draft));
+    }
     let l = page.language;
     let hint = l.pick(
         "“All buckets” also brings back deleted buckets.",
@@ -63,30 +68,40 @@ pub(super) async fn start(page: &Page<'_>) -> Outcome {
         ["versions", "bytes"].map(|name| page.entry(name).parse().unwrap_or_default());
     page.change(Call::StartRestore(PortalRestore { versions_total, bytes_total, ..requested(page)? }))
         .await?;
+    page.session.set_draft(None);
     Ok(page.done(
         "The restore has begun. It goes on if you close this page.",
         "La restauration a commencé. Elle se poursuit même si vous fermez cette page.",
     ))
 }
 
-/// The restore that the form describes.
-pub(super) fn requested(page: &Page<'_>) -> Result<PortalRestore, Failure> {
-    let date = page.entry("date").parse::<Date>();
-    let date = date.map_err(|_| page.mistake("date", "Enter a valid date.", "Saisissez une date valide."))?;
-    let time =
-        ["%H:%M:%S", "%H:%M"].into_iter().find_map(|format| Time::strptime(format, page.entry("time")).ok());
+/// The moment in the fields `date` and `time`.
+pub(super) fn moment(page: &Page<'_>) -> Result<u64, Failure> {
+    let date = typed::date(page.entry("date")).ok_or_else(|| {
+        page.mistake(
+            "date",
+            "Enter a valid date, such as 2026-12-28.",
+            "Saisissez une date valide, par exemple 28/12/2026.",
+        )
+    })?;
+    let time = typed::time(page.entry("time"));
     let time = time.ok_or_else(|| {
         page.mistake("time", "Enter a time such as 18:30:00.", "Saisissez une heure, par exemple 18:30:00.")
     })?;
     let as_of_ms = instant_ms(date.to_datetime(time), &page.visit.portal.zone)
         .filter(|time_ms| *time_ms <= page.overview.now_ms);
-    let as_of_ms = as_of_ms.ok_or_else(|| {
+    as_of_ms.ok_or_else(|| {
         page.mistake(
             "date",
             "Choose a moment in the recent past.",
             "Choisissez un moment récent, situé dans le passé.",
         )
-    })?;
+    })
+}
+
+/// The restore that the form describes.
+pub(super) fn requested(page: &Page<'_>) -> Result<PortalRestore, Failure> {
+    let as_of_ms = moment(page)?;
     let (bucket, mode) = (page.entry("bucket").to_owned(), page.entry("mode"));
     let into = match mode {
         "copy" if bucket.is_empty() => Err(page.mistake(

@@ -5,6 +5,7 @@ use proto::limits::DAY_MS;
 use proto::settings::Setting;
 use proto::wire::{Bucket, ExpiryRule, Versioning};
 
+use super::publishing;
 use crate::view::elements::name;
 use crate::view::{Language, tr};
 
@@ -48,11 +49,16 @@ pub(super) fn describe(l: Language, setting: Setting, bucket: &Bucket) -> Markup
         Setting::OwnerEnforced => {
             (l.pick("Owner enforced", "Propriétaire imposé"), switch(bucket.is_owner_enforced))
         }
+        Setting::PublicAccess => (
+            l.pick("Public access", "Accès public"),
+            html! { (switch(!bucket.exposure().is_none())) (publishing::exposure(l, bucket)) },
+        ),
+        Setting::Website => (l.pick("Web site", "Site web"), switch(bucket.website.is_some())),
     };
     html! { (label) (l.pick(": ", " : ")) (value) }
 }
 
-fn describe_rule(l: Language, rule: &ExpiryRule) -> Markup {
+pub(super) fn describe_rule(l: Language, rule: &ExpiryRule) -> Markup {
     let [days, older_days] = [rule.after_ms, rule.older_after_ms].map(|ms| l.number(ms.div_ceil(DAY_MS)));
     html! {
         (name(&rule.id)) " "

@@ -1,5 +1,6 @@
 //! The beginning and the end of a session.
 
+mod answers;
 mod provider;
 mod sessions;
 
@@ -24,10 +25,16 @@ use crate::web::secret;
 use crate::web::visit::Visit;
 
 const INVITATION_BYTES_MAX: usize = 512;
+/// The sign-ins that one browser can have under way, in several tabs. Their cookie has `ATTEMPT.INVITATION` for each.
+const ATTEMPTS_MAX: usize = 4;
+const ATTEMPT_SEPARATOR: &str = "~";
 
 /// Offers to accept an invitation. Opening the link does not use it up, since mail scanners open links.
 pub(crate) fn invitation(visit: &Visit<'_>) -> Outcome {
-    let (code, token) = (invitation_code(visit.fields.get("code"))?, secret::random());
+    let code = invitation_code(visit.fields.get("code"))?;
+    // Another tab may show an invitation with the present token.
+    let token = Some(visit.cookie(Cookie::Invitation)).filter(|token| secret::is_random(token));
+    let token = token.map_or_else(secret::random, ToOwned::to_owned);
     let mut response =
         entrance::invitation(visit, &link("/sign-in", [("invitation", code), ("csrf", &token)]));
     Cookie::Invitation.set(&mut response, &visit.portal.config.url, &token);
@@ -45,29 +52,53 @@ pub(crate) async fn begin(visit: &Visit<'_>) -> Outcome {
         _ => return Err(Failure::ForeignForm),
     };
     let attempt = secret::random();
-    let url = provider(visit)?.authorization_url(&attempt, visit.fields.has("second_factor")).await;
-    let mut response = redirect(&url.map_err(|error| {
-        warn!(error = with_causes(error.as_ref()), "cannot begin a sign-in");
-        Failure::ProviderUnavailable
-    })?);
-    Cookie::SignIn.set(&mut response, &visit.portal.config.url, &format!("{attempt}.{invitation}"));
+    let [second_factor, asks_again] = ["second_factor", "other_account"].map(|name| visit.fields.has(name));
+    let url = provider(visit)?.authorization_url(&attempt, second_factor, asks_again).await;
+    let mut response = redirect(&url.map_err(|error| unavailable(&error))?);
+    let newest = format!("{attempt}.{invitation}");
+    let all = Vec::from_iter([newest.as_str()].into_iter().chain(attempts(visit)).take(ATTEMPTS_MAX));
+    Cookie::SignIn.set(&mut response, &visit.portal.config.url, &all.join(ATTEMPT_SEPARATOR));
     Ok(response)
 }
 
 /// Receives the browser from the provider.
 pub(crate) async fn finish(visit: &Visit<'_>) -> Outcome {
     limit(visit)?;
-    let (attempt, invitation) = visit.cookie(Cookie::SignIn).split_once('.').unwrap_or_default();
-    let (account, id_token) = provider(visit)?.redeem(attempt, &visit.fields).await.map_err(|error| {
-        warn!(client = %visit.client, error = with_causes(error.as_ref()), "a sign-in failed");
-        PortalProblem::BadToken
-    })?;
-    open_session(
-        visit,
-        account,
-        PortalSignIn { id_token, invitation: invitation.to_owned(), ..Default::default() },
-    )
-    .await
+    let mut all = attempts(visit).filter_map(|entry| entry.split_once('.'));
+    let found =
+        all.find(|(attempt, _)| secret::matches(&provider::state(attempt), visit.fields.get("state")));
+    if found.is_none() && visit.session.is_some() {
+        // The Back button has led here.
+        return Ok(redirect("/"));
+    }
+    let (attempt, invitation) = found.unwrap_or_default();
+    let (account, id_token) = match provider(visit)?.redeem(attempt, &visit.fields).await {
+        Ok(redeemed) => redeemed,
+        Err(error) => {
+            warn!(client = %visit.client, error = with_causes(error.as_ref()), "a sign-in failed");
+            return Ok(entrance::refused(visit, &PortalProblem::BadToken.into(), invitation, None));
+        }
+    };
+    let other_account = account.sign_out_url.clone().unwrap_or_else(|| "/sign-in?other_account=1".to_owned());
+    let proof = PortalSignIn { id_token, invitation: invitation.to_owned(), ..Default::default() };
+    let mut response = match open_session(visit, account, proof).await {
+        Ok(response) => response,
+        Err(failure) => return Ok(entrance::refused(visit, &failure, invitation, Some(&other_account))),
+    };
+    let others = Vec::from_iter(attempts(visit).filter(|entry| !entry.starts_with(attempt)));
+    Cookie::SignIn.set(&mut response, &visit.portal.config.url, &others.join(ATTEMPT_SEPARATOR));
+    Ok(response)
+}
+
+/// The entries of the cookie that the portal can have written.
+fn attempts<'a>(visit: &'a Visit<'_>) -> impl Iterator<Item = &'a str> {
+    let is_own = |(attempt, code): (&str, &str)| {
+        secret::is_random(attempt) && (code.is_empty() || invitation_code(code).is_ok())
+    };
+    visit
+        .cookie(Cookie::SignIn)
+        .split(ATTEMPT_SEPARATOR)
+        .filter(move |entry| entry.split_once('.').is_some_and(is_own))
 }
 
 /// Signs in with the link that `cadoled dev` prints.
@@ -81,18 +112,27 @@ pub(crate) async fn as_developer(visit: &Visit<'_>) -> Outcome {
     open_session(visit, Account::default(), proof).await
 }
 
-/// Ends the session at the portal, at the gateways, and then at the provider.
+/// Ends the session at the portal, at the gateways, and then at the provider. That one may last after the portal's has ended.
 pub(crate) async fn sign_out(visit: &Visit<'_>) -> Outcome {
-    let session = visit.signed_in()?;
     visit.forget_session();
-    let (ticket, call) = (session.grant.ticket.clone(), Some(Call::SignOut(PortalEmpty {})));
-    if let Err(failure) =
-        visit.portal.gateways.call(PortalRequest { ticket, call, ..Default::default() }).await
-    {
-        // Only the portal had the ticket, so the person is signed out all the same.
-        info!(?failure, "no gateway has recorded a sign-out");
+    if let Some(session) = &visit.session {
+        let (ticket, call) = (session.grant.ticket.clone(), Some(Call::SignOut(PortalEmpty {})));
+        if let Err(failure) =
+            visit.portal.gateways.call(PortalRequest { ticket, call, ..Default::default() }).await
+        {
+            // Only the portal had the ticket, so the person is signed out all the same.
+            info!(?failure, "no gateway has recorded a sign-out");
+        }
     }
-    let next = session.account.sign_out_url.as_deref().unwrap_or("/");
+    let next = match (visit.portal.sessions.last(visit.cookie(Cookie::Session)), &visit.portal.provider) {
+        (Some(session), _) => session.account.sign_out_url.clone(),
+        (None, Some(provider)) => {
+            limit(visit)?;
+            provider.anonymous_sign_out_url().await.map_err(|error| unavailable(&error))?
+        }
+        (None, None) => None,
+    };
+    let next = next.as_deref().unwrap_or("/");
     let mut response = entrance::signed_out(visit, next);
     add_header(&mut response, REFRESH, &format!("0; url={next}"));
     Cookie::Session.set(&mut response, &visit.portal.config.url, "");
@@ -113,11 +153,16 @@ async fn open_session(visit: &Visit<'_>, account: Account, proof: PortalSignIn) 
     let Answer::SignedIn(grant) = answer? else { return Err(unexpected()) };
     info!(%client, subject = account.subject, second_factor = grant.has_second_factor, "signed in");
     visit.forget_session();
-    let id = portal.sessions.add(Session::new(account, grant))?;
+    let earlier = portal.sessions.last(visit.cookie(Cookie::Session));
+    let id = portal.sessions.add(Session::new(account, grant, earlier.as_deref()))?;
     let mut response = redirect("/");
-    Cookie::SignIn.set(&mut response, &portal.config.url, "");
     Cookie::Session.set(&mut response, &portal.config.url, &id);
     Ok(response)
+}
+
+fn unavailable(error: &anyhow::Error) -> Failure {
+    warn!(error = with_causes(error.as_ref()), "cannot reach the provider");
+    Failure::ProviderUnavailable
 }
 
 /// Each step of a sign-in has its own count.

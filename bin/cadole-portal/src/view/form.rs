@@ -55,6 +55,19 @@ impl<'a> Field<'a> {
         })
     }
 
+    /// A box that sends `yes`. The default counts until the form comes back with a mistake.
+    pub(crate) fn checkbox(&self, default: bool) -> Markup {
+        let is_checked = if self.entries.has("form") { self.entries.has(self.name) } else { default };
+        html! {
+            div.field {
+                label.choice for=(self.name) {
+                    input id=(self.name) type="checkbox" name=(self.name) value="yes" checked[is_checked];
+                    span { (self.label) " " small { (self.hint) } }
+                }
+            }
+        }
+    }
+
     /// A list of names, after an entry with an empty value that stands for all of them.
     pub(crate) fn select(&self, all: &str, names: &[String]) -> Markup {
         self.labelled(&html! {
@@ -67,7 +80,13 @@ impl<'a> Field<'a> {
 
     /// Radio buttons, each with its value, label and explanation. The first one is the default.
     pub(crate) fn choices(&self, choices: &[(&str, &str, &str)]) -> Markup {
-        let chosen = choices.iter().position(|choice| choice.0 == self.entries.get(self.name)).unwrap_or(0);
+        self.choices_with("", choices)
+    }
+
+    /// The same with another default.
+    pub(crate) fn choices_with(&self, default: &str, choices: &[(&str, &str, &str)]) -> Markup {
+        let entry = self.entries.get_or(self.name, default);
+        let chosen = choices.iter().position(|choice| choice.0 == entry).unwrap_or(0);
         html! {
             fieldset.field id=(self.name) aria-describedby=(self.help_id()) {
                 legend { (self.label) }

@@ -6,5 +6,6 @@ pub(crate) mod elements;
 pub(crate) mod form;
 mod language;
 pub(crate) mod layout;
+pub(crate) mod typed;
 
 pub(crate) use language::{DAY_MS, Language, tr, zoned};

@@ -12,6 +12,11 @@ pub(crate) fn random() -> String {
     hex(&bytes)
 }
 
+/// Whether the text has the form of [`random`].
+pub(crate) fn is_random(text: &str) -> bool {
+    text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
 /// A value for one purpose, which reveals neither the secret nor the values for other purposes.
 pub(crate) fn derive(secret: &str, purpose: &str) -> String {
     hex(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), purpose.as_bytes()).as_ref())

@@ -67,16 +67,19 @@ impl<'a> Visit<'a> {
         }
         let form = tokio::time::timeout(FORM_TIMEOUT, read_form(body)).await;
         self.fields = form.unwrap_or(Err(StatusCode::REQUEST_TIMEOUT)).map_err(Failure::Malformed)?;
-        let session = self.signed_in()?;
         let is_own = header(&self.head, "origin")
             .is_none_or(|origin| origin == self.portal.config.url.to_string())
             && header(&self.head, "sec-fetch-site").is_none_or(|site| site == "same-origin");
+        if is_own && self.session.is_none() && self.path() == "/sign-out" {
+            return Ok(Verb::Post);
+        }
+        let session = self.signed_in()?;
         if !is_own || !secret::matches(&session.csrf_token, self.fields.get("csrf")) {
             return Err(Failure::ForeignForm);
         }
         // These forms count apart, so a thief of the account cannot use up its owner's right to send them.
         let urgent = ["/freeze", "/sign-out"].into_iter().find(|end| self.path().ends_with(end));
-        let caller = if urgent.is_some() { &session.csrf_token } else { &session.account.subject };
+        let caller = if urgent.is_some() { &session.grant.ticket } else { &session.account.subject };
         self.portal.forms.admit((caller, urgent))?;
         Ok(Verb::Post)
     }
@@ -98,7 +101,7 @@ impl<'a> Visit<'a> {
     }
 
     pub(crate) fn forget_session(&self) {
-        self.portal.sessions.remove(self.cookie(Cookie::Session));
+        self.portal.sessions.end(self.cookie(Cookie::Session));
     }
 
     /// Whether the request comes from this machine, for the portal's own address, and shows no sign of a proxy.

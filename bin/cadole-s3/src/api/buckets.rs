@@ -1,7 +1,8 @@
 //! Buckets and their settings.
 
 use proto::wire::{CorsRule, CorsRules, SetBucket, Tags, Versioning};
-use s3::buckets::NewBucket;
+use s3::buckets::{NewBucket, echo};
+use s3::policy::is_opened_by_operator;
 use s3::{Code, Error};
 use s3s::dto;
 
@@ -10,6 +11,8 @@ use super::requests::{self, malformed, unsupported};
 use super::responses::{REGION, document, grants, no_content, ok, owner, tag_set};
 use super::security::check_ownership;
 use super::{ApiResult, Call};
+
+const REGION_BYTES_MAX: usize = 255;
 
 pub(super) async fn create_bucket(
     call: &Call,
@@ -20,7 +23,7 @@ pub(super) async fn create_bucket(
         grant_write_acp, object_lock_enabled_for_bucket, object_ownership,
     });
     let others = [grant_full_control, grant_read_acp, grant_write, grant_write_acp];
-    call.context.check_acl(
+    call.context.check_bucket_acl(
         &bucket,
         &requests::acl(acl.as_ref().map(dto::BucketCannedACL::as_str), grant_read, others),
     )?;
@@ -30,23 +33,32 @@ pub(super) async fn create_bucket(
         ));
     }
     object_ownership.as_ref().map_or(Ok(()), check_ownership)?;
+    let (tags, region) = initial_settings(create_bucket_configuration.unwrap_or_default())?;
     let new = NewBucket {
         with_lock: object_lock_enabled_for_bucket == Some(true),
         is_owner_enforced: object_ownership.is_some(),
-        tags: requests::tag_set(initial_tags(create_bucket_configuration.unwrap_or_default())?)?,
+        tags: requests::tag_set(tags)?,
+        region,
     };
     call.context.ensure_bucket(&bucket, new).await?;
     ok(dto::CreateBucketOutput { location: Some(format!("/{bucket}")), ..Default::default() })
 }
 
-fn initial_tags(configuration: dto::CreateBucketConfiguration) -> Result<dto::TagSet, Error> {
-    fields!(configuration: CreateBucketConfiguration { bucket, location, tags } except { location_constraint });
+/// The tags and the region. Clients sign with the region that a bucket reports, so a name that no signature can carry is not kept.
+fn initial_settings(
+    configuration: dto::CreateBucketConfiguration,
+) -> Result<(dto::TagSet, Option<String>), Error> {
+    fields!(configuration: CreateBucketConfiguration { bucket, location, location_constraint, tags });
     if bucket.is_some() || location.is_some() {
         return Err(unsupported(
             "directory buckets are not supported: omit Bucket and Location from CreateBucketConfiguration",
         ));
     }
-    Ok(tags.unwrap_or_default())
+    let is_usable = |name: &String| {
+        (1..=REGION_BYTES_MAX).contains(&name.len())
+            && name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/')
+    };
+    Ok((tags.unwrap_or_default(), location_constraint.map(|name| name.as_str().to_owned()).filter(is_usable)))
 }
 
 pub(super) async fn delete_bucket(
@@ -63,8 +75,8 @@ pub(super) async fn head_bucket(
     input: dto::HeadBucketInput,
 ) -> ApiResult<dto::HeadBucketOutput> {
     fields!(input: HeadBucketInput { bucket } except { expected_bucket_owner });
-    call.context.head_bucket(&bucket).await?;
-    let bucket_region = Some(REGION.to_owned());
+    let region = call.context.head_bucket(&bucket).await?.echoes.remove(echo::REGION);
+    let bucket_region = region.or_else(|| Some(REGION.to_owned()));
     ok(dto::HeadBucketOutput { bucket_region, ..Default::default() })
 }
 
@@ -73,8 +85,8 @@ pub(super) async fn get_bucket_location(
     input: dto::GetBucketLocationInput,
 ) -> ApiResult<dto::GetBucketLocationOutput> {
     fields!(input: GetBucketLocationInput { bucket } except { expected_bucket_owner });
-    call.context.head_bucket(&bucket).await?;
-    ok(dto::GetBucketLocationOutput::default())
+    let region = call.context.head_bucket(&bucket).await?.echoes.remove(echo::REGION);
+    ok(dto::GetBucketLocationOutput { location_constraint: region.map(Into::into) })
 }
 
 pub(super) async fn get_bucket_versioning(
@@ -89,7 +101,8 @@ pub(super) async fn get_bucket_versioning(
         Versioning::Suspended => Some(dto::BucketVersioningStatus::SUSPENDED),
     };
     let status = status.map(dto::BucketVersioningStatus::from_static);
-    ok(dto::GetBucketVersioningOutput { status, ..Default::default() })
+    let mfa_delete = found.echoes.get(echo::MFA_DELETE).cloned().map(Into::into);
+    ok(dto::GetBucketVersioningOutput { status, mfa_delete })
 }
 
 pub(super) async fn put_bucket_versioning(
@@ -98,7 +111,7 @@ pub(super) async fn put_bucket_versioning(
 ) -> ApiResult<dto::PutBucketVersioningOutput> {
     fields!(input: PutBucketVersioningInput { bucket, versioning_configuration } except { checksum_algorithm, content_md5, expected_bucket_owner, mfa });
     fields!(versioning_configuration: VersioningConfiguration { mfa_delete, status });
-    if mfa_delete.is_some_and(|delete| delete.as_str() != dto::MFADelete::DISABLED) {
+    if mfa_delete.as_ref().is_some_and(|delete| delete.as_str() != dto::MFADelete::DISABLED) {
         return Err(unsupported("MFA delete is not supported: omit MfaDelete, or set it to Disabled"));
     }
     let versioning = match status.as_ref().map(dto::BucketVersioningStatus::as_str) {
@@ -106,7 +119,8 @@ pub(super) async fn put_bucket_versioning(
         Some(dto::BucketVersioningStatus::SUSPENDED) => Versioning::Suspended,
         _ => return Err(malformed("the versioning Status must be Enabled or Suspended")),
     };
-    let set = SetBucket { versioning: Some(versioning.into()), ..Default::default() };
+    let echoes = echo::set(echo::MFA_DELETE, mfa_delete.as_ref().map(dto::MFADelete::as_str));
+    let set = SetBucket { versioning: Some(versioning.into()), echoes, ..Default::default() };
     call.context.set_bucket(&bucket, set).await?;
     ok(dto::PutBucketVersioningOutput {})
 }
@@ -194,9 +208,9 @@ pub(super) async fn get_bucket_acl(
     input: dto::GetBucketAclInput,
 ) -> ApiResult<dto::GetBucketAclOutput> {
     fields!(input: GetBucketAclInput { bucket } except { expected_bucket_owner });
-    call.context.head_bucket(&bucket).await?;
+    let is_public = is_opened_by_operator(&call.context.head_bucket(&bucket).await?);
     let owner = owner(call);
-    ok(dto::GetBucketAclOutput { grants: Some(grants(&owner)), owner: Some(owner) })
+    ok(dto::GetBucketAclOutput { grants: Some(grants(&owner, is_public)), owner: Some(owner) })
 }
 
 pub(super) async fn put_bucket_acl(
@@ -207,27 +221,45 @@ pub(super) async fn put_bucket_acl(
     let others = [grant_full_control, grant_read_acp, grant_write, grant_write_acp];
     let mut acl = requests::acl(acl.as_ref().map(dto::BucketCannedACL::as_str), grant_read, others);
     acl.grants.extend(requests::grants(access_control_policy));
-    call.context.check_acl(&bucket, &acl)?;
+    call.context.check_bucket_acl(&bucket, &acl)?;
     call.context.head_bucket(&bucket).await?;
     ok(dto::PutBucketAclOutput {})
 }
 
-pub(super) async fn get_bucket_policy(
+pub(super) async fn get_bucket_accelerate_configuration(
     call: &Call,
-    input: dto::GetBucketPolicyInput,
-) -> ApiResult<dto::GetBucketPolicyOutput> {
-    fields!(input: GetBucketPolicyInput { bucket } except { expected_bucket_owner });
+    input: dto::GetBucketAccelerateConfigurationInput,
+) -> ApiResult<dto::GetBucketAccelerateConfigurationOutput> {
+    fields!(input: GetBucketAccelerateConfigurationInput { bucket } except { expected_bucket_owner, request_payer });
     call.context.head_bucket(&bucket).await?;
-    Err(Error::new(Code::NoSuchBucketPolicy, "the bucket has no policy"))
+    ok(dto::GetBucketAccelerateConfigurationOutput::default())
 }
 
-pub(super) async fn get_bucket_website(
+pub(super) async fn get_bucket_logging(
     call: &Call,
-    input: dto::GetBucketWebsiteInput,
-) -> ApiResult<dto::GetBucketWebsiteOutput> {
-    fields!(input: GetBucketWebsiteInput { bucket } except { expected_bucket_owner });
+    input: dto::GetBucketLoggingInput,
+) -> ApiResult<dto::GetBucketLoggingOutput> {
+    fields!(input: GetBucketLoggingInput { bucket } except { expected_bucket_owner });
     call.context.head_bucket(&bucket).await?;
-    Err(Error::new(Code::NoSuchWebsiteConfiguration, "the bucket has no website configuration"))
+    ok(dto::GetBucketLoggingOutput::default())
+}
+
+pub(super) async fn get_bucket_notification_configuration(
+    call: &Call,
+    input: dto::GetBucketNotificationConfigurationInput,
+) -> ApiResult<dto::GetBucketNotificationConfigurationOutput> {
+    fields!(input: GetBucketNotificationConfigurationInput { bucket } except { expected_bucket_owner });
+    call.context.head_bucket(&bucket).await?;
+    ok(dto::GetBucketNotificationConfigurationOutput::default())
+}
+
+pub(super) async fn get_bucket_request_payment(
+    call: &Call,
+    input: dto::GetBucketRequestPaymentInput,
+) -> ApiResult<dto::GetBucketRequestPaymentOutput> {
+    fields!(input: GetBucketRequestPaymentInput { bucket } except { expected_bucket_owner });
+    call.context.head_bucket(&bucket).await?;
+    ok(dto::GetBucketRequestPaymentOutput { payer: Some(dto::Payer::from_static(dto::Payer::BUCKET_OWNER)) })
 }
 
 pub(super) async fn get_bucket_replication(

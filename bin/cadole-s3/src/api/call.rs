@@ -14,14 +14,15 @@ use s3::etag::Matches;
 use s3::get::{Conditions, GetRequest, Validator};
 use s3::put::{Attributes, Condition, STORED_HEADERS};
 use s3::{Code, Error, RequestContext};
+use s3s::Body;
 use s3s::dto::StreamingBlob;
-use s3s::{Body, TrailingHeaders};
 
 use super::requests;
 use crate::checksums::{self, Checksums};
 use crate::{front, text};
 
 /// An admitted request.
+#[derive(Clone)]
 pub(crate) struct Call {
     /// Operations on behalf of its sender.
     pub(crate) context: RequestContext<Host>,
@@ -32,7 +33,7 @@ pub(crate) struct Call {
     pub(crate) headers: HeaderMap,
     /// The parameters `response-…`, which replace headers in the response to a read.
     pub(crate) overrides: Vec<(String, String)>,
-    pub(crate) trailers: Option<TrailingHeaders>,
+    pub(crate) trailers: Option<front::Trailers>,
     /// The length of the decoded body, if it is known.
     pub(crate) length: Option<u64>,
     /// A bound on the length of a form's file.

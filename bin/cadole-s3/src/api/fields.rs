@@ -45,8 +45,10 @@ pub(super) mod reasons {
             optional_object_attributes;
         "Ignored: Amazon's support once issued it to enable object lock later, which needs no token here.":
             token;
-        "Ignored: a cluster is one place, and clients send the name of whichever region they are configured for.":
-            location_constraint;
+        "Ignored: a cluster is one place, which has the name of whichever region a client is configured for.":
+            bucket_region;
+        "Ignored: a policy cannot take a right from the tenant.":
+            confirm_remove_self_bucket_access;
         "Ignored: the owner of everything in a bucket is its tenant, and a list cannot change that.":
             owner;
         "Ignored: the id alone identifies a grantee. A grantee without an id is refused.":

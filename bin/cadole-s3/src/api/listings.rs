@@ -15,13 +15,12 @@ use s3s::xml::SerializeContent;
 
 use super::fields::fields;
 use super::requests::{self, invalid, optional};
-use super::responses::{
-    self, REGION, count, document, owner, set_part_checksum, storage_class, with_document,
-};
+use super::responses::{self, count, document, owner, set_part_checksum, storage_class, with_document};
 use super::{ApiResult, Call};
 use crate::{text, xml};
 
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
+const TOKEN_LETTER: char = 'K';
 
 /// The parameters that the listings of keys share.
 struct Keys {
@@ -35,6 +34,17 @@ struct Keys {
 fn entries_max(requested: Option<i32>) -> Result<usize, Error> {
     Ok(optional("max-keys, max-uploads or max-parts", requested)?
         .map_or(LIST_PAGE_MAX, |requested| LIST_PAGE_MAX.min(requested)))
+}
+
+/// Some clients turn a token into a number if it looks like one, so such a token gets a letter that no token begins with. Other
+/// tokens stay as gateways of earlier releases read them.
+fn token(text: String) -> String {
+    let is_numeric = text.parse::<f64>().is_ok() || text.starts_with("0x") || text.starts_with("0b");
+    if is_numeric { format!("{TOKEN_LETTER}{text}") } else { text }
+}
+
+fn of_token(token: &str) -> &str {
+    token.strip_prefix(TOKEN_LETTER).unwrap_or(token)
 }
 
 impl Keys {
@@ -95,18 +105,18 @@ pub(super) async fn list_buckets(
     call: &Call,
     input: dto::ListBucketsInput,
 ) -> ApiResult<dto::ListBucketsOutput> {
-    fields!(input: ListBucketsInput { bucket_region, continuation_token, max_buckets, prefix });
+    fields!(input: ListBucketsInput { continuation_token, max_buckets, prefix } except { bucket_region });
     let most = optional("max-buckets", max_buckets)?.unwrap_or(usize::MAX);
     if most == 0 {
         return Err(invalid("max-buckets must be at least 1"));
     }
     let (start, after) = (prefix.clone().unwrap_or_default(), continuation_token.unwrap_or_default());
-    let is_here = bucket_region.is_none_or(|region| region == REGION);
+    let after = of_token(&after).to_owned();
     let mut buckets = call.context.list_buckets().await?;
-    buckets.retain(|bucket| is_here && bucket.name.starts_with(&start) && bucket.name > after);
+    buckets.retain(|bucket| bucket.name.starts_with(&start) && bucket.name > after);
     let is_cut = buckets.len() > most;
     buckets.truncate(most);
-    let continuation_token = buckets.last().map(|bucket| bucket.name.clone()).filter(|_| is_cut);
+    let continuation_token = buckets.last().map(|bucket| token(bucket.name.clone())).filter(|_| is_cut);
     let to_dto = |bucket: proto::wire::Bucket| dto::Bucket {
         creation_date: Some(responses::time(Timestamp::from_millis(bucket.created_ms))),
         name: Some(bucket.name),
@@ -152,7 +162,7 @@ pub(super) async fn list_objects_v2(
     } except { expected_bucket_owner, optional_object_attributes, request_payer });
     let keys = Keys::new(prefix, delimiter, max_keys, encoding_type.as_ref())?;
     let after = match continuation_token.as_ref().filter(|token| !token.is_empty()) {
-        Some(token) => from_hex(token).ok_or_else(|| {
+        Some(token) => from_hex(of_token(token)).ok_or_else(|| {
             invalid("the continuation token is not valid: use the NextContinuationToken of the previous page")
         })?,
         None => start_after.clone().unwrap_or_default().into(),
@@ -163,7 +173,7 @@ pub(super) async fn list_objects_v2(
         contents: Some(page.objects.iter().map(|object| keys.object(object, owner.as_ref())).collect()),
         common_prefixes: keys.common_prefixes(&page.prefixes),
         is_truncated: Some(is_truncated),
-        next_continuation_token: is_truncated.then(|| hex(&page.token)),
+        next_continuation_token: is_truncated.then(|| token(hex(&page.token))),
         continuation_token,
         start_after: start_after.map(|key| keys.show(key)),
         prefix: Some(keys.show(&keys.prefix)),

@@ -10,6 +10,7 @@ mod listings;
 mod locks;
 mod objects;
 mod operations;
+mod publishing;
 mod reading;
 mod requests;
 mod responses;

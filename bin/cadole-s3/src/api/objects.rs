@@ -95,9 +95,9 @@ pub(super) async fn get_object_acl(
 ) -> ApiResult<dto::GetObjectAclOutput> {
     fields!(input: GetObjectAclInput { bucket, key, version_id } except { expected_bucket_owner, request_payer });
     let request = GetRequest::new(&key, version_id.as_deref())?;
-    call.context.describe(&bucket, &request).await?;
+    let is_public = call.context.is_object_public(&bucket, &request).await?;
     let owner = owner(call);
-    let grants = Some(grants(&owner));
+    let grants = Some(grants(&owner, is_public));
     ok(dto::GetObjectAclOutput { grants, owner: Some(owner), ..Default::default() })
 }
 
@@ -147,8 +147,7 @@ pub(super) async fn put_object_acl(
     let others = [grant_full_control, grant_read_acp, grant_write, grant_write_acp];
     let mut acl = requests::acl(acl.as_ref().map(dto::ObjectCannedACL::as_str), grant_read, others);
     acl.grants.extend(requests::grants(access_control_policy));
-    call.context.check_acl(&bucket, &acl)?;
     let request = GetRequest::new(&key, version_id.as_deref())?;
-    call.context.describe(&bucket, &request).await?;
+    call.context.put_object_acl(&bucket, &request, &acl).await?;
     ok(dto::PutObjectAclOutput::default())
 }

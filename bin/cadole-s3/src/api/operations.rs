@@ -5,7 +5,9 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use s3s::{S3, S3Request, S3Response, S3Result, dto, s3_error};
 
-use super::{Call, buckets, expiry, listings, locks, objects, reading, security, uploads, writing};
+use super::{
+    Call, buckets, expiry, listings, locks, objects, publishing, reading, security, uploads, writing,
+};
 
 /// The calls, for `s3s`.
 pub(super) struct Api;
@@ -54,8 +56,17 @@ impl S3 for Api {
         buckets::delete_bucket_cors(DeleteBucketCorsInput -> DeleteBucketCorsOutput);
         buckets::get_bucket_acl(GetBucketAclInput -> GetBucketAclOutput);
         buckets::put_bucket_acl(PutBucketAclInput -> PutBucketAclOutput);
-        buckets::get_bucket_policy(GetBucketPolicyInput -> GetBucketPolicyOutput);
-        buckets::get_bucket_website(GetBucketWebsiteInput -> GetBucketWebsiteOutput);
+        publishing::get_bucket_policy(GetBucketPolicyInput -> GetBucketPolicyOutput);
+        publishing::put_bucket_policy(PutBucketPolicyInput -> PutBucketPolicyOutput);
+        publishing::delete_bucket_policy(DeleteBucketPolicyInput -> DeleteBucketPolicyOutput);
+        publishing::get_bucket_policy_status(GetBucketPolicyStatusInput -> GetBucketPolicyStatusOutput);
+        publishing::get_bucket_website(GetBucketWebsiteInput -> GetBucketWebsiteOutput);
+        publishing::put_bucket_website(PutBucketWebsiteInput -> PutBucketWebsiteOutput);
+        publishing::delete_bucket_website(DeleteBucketWebsiteInput -> DeleteBucketWebsiteOutput);
+        buckets::get_bucket_accelerate_configuration(GetBucketAccelerateConfigurationInput -> GetBucketAccelerateConfigurationOutput);
+        buckets::get_bucket_logging(GetBucketLoggingInput -> GetBucketLoggingOutput);
+        buckets::get_bucket_notification_configuration(GetBucketNotificationConfigurationInput -> GetBucketNotificationConfigurationOutput);
+        buckets::get_bucket_request_payment(GetBucketRequestPaymentInput -> GetBucketRequestPaymentOutput);
         buckets::get_bucket_replication(GetBucketReplicationInput -> GetBucketReplicationOutput);
         expiry::get_bucket_lifecycle_configuration(GetBucketLifecycleConfigurationInput -> GetBucketLifecycleConfigurationOutput);
         expiry::put_bucket_lifecycle_configuration(PutBucketLifecycleConfigurationInput -> PutBucketLifecycleConfigurationOutput);

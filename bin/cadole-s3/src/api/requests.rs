@@ -15,7 +15,7 @@ use super::{Call, locks};
 use crate::checksums::from_base64;
 use crate::text;
 
-const EVERYONE: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
+pub(super) const EVERYONE: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
 
 pub(super) fn invalid(text: impl Into<String>) -> Error {
     Error::new(Code::InvalidArgument, text)
@@ -181,16 +181,18 @@ pub(super) struct NewObject {
 
 impl NewObject {
     /// Checks the access control list, and returns the attributes of the object.
-    pub(super) fn attributes(self, call: &Call, bucket: &str) -> Result<Attributes, Error> {
+    pub(super) async fn attributes(self, call: &Call, bucket: &str) -> Result<Attributes, Error> {
         let customer_key = customer_key(self.customer_key.each_ref())?;
         let canned = self.acl.as_ref().map(dto::ObjectCannedACL::as_str);
-        call.context.check_acl(bucket, &acl(canned, self.grant_read, self.other_grants))?;
+        let acl = acl(canned, self.grant_read, self.other_grants);
+        let is_public = call.context.check_new_acl(bucket, &acl).await?;
         let algorithm = self.server_side_encryption.as_ref().map(dto::ServerSideEncryption::as_str);
         Ok(Attributes {
             user_metadata: self.metadata.unwrap_or_default().into_iter().collect(),
             lock: locks::of_headers(self.lock)?,
             storage_class: self.storage_class.map(|class| class.as_str().to_owned()).unwrap_or_default(),
             encryption: sse_mode(algorithm, self.kms_key.iter().any(Option::is_some), customer_key)?,
+            is_public,
             ..call.attributes()?
         })
     }

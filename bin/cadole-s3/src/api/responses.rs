@@ -12,10 +12,11 @@ use s3::expiry::Expiring;
 use s3s::xml::Serialize;
 use s3s::{S3Response, dto};
 
+use super::requests::EVERYONE;
 use super::{ApiResult, Call};
 use crate::{text, xml};
 
-/// The region in which the gateway says that its buckets are.
+/// The region of a bucket that was created without one.
 pub(super) const REGION: &str = "us-east-1";
 /// The last second of the year 9999. No later date can be written.
 const LATEST_MS: u64 = 253_402_300_799_000;
@@ -147,17 +148,24 @@ pub(super) fn owner(call: &Call) -> dto::Owner {
     dto::Owner { display_name: Some(tenant.clone()), id: Some(tenant) }
 }
 
-/// The only access list that exists here: the owner has full control.
-pub(super) fn grants(owner: &dto::Owner) -> Vec<dto::Grant> {
-    let grantee = dto::Grantee {
-        display_name: owner.display_name.clone(),
+/// The owner has full control, and everyone may read a public object.
+pub(super) fn grants(owner: &dto::Owner, is_public: bool) -> Vec<dto::Grant> {
+    let nobody = |kind| dto::Grantee {
+        display_name: None,
         email_address: None,
-        id: owner.id.clone(),
-        type_: dto::Type::from_static(dto::Type::CANONICAL_USER),
+        id: None,
+        type_: dto::Type::from_static(kind),
         uri: None,
     };
-    let all = dto::Permission::from_static(dto::Permission::FULL_CONTROL);
-    vec![dto::Grant { grantee: Some(grantee), permission: Some(all) }]
+    let grant = |grantee, permission| dto::Grant {
+        grantee: Some(grantee),
+        permission: Some(dto::Permission::from_static(permission)),
+    };
+    let dto::Owner { display_name, id } = owner.clone();
+    let tenant = dto::Grantee { display_name, id, ..nobody(dto::Type::CANONICAL_USER) };
+    let everyone = dto::Grantee { uri: Some(EVERYONE.to_owned()), ..nobody(dto::Type::GROUP) };
+    let public = is_public.then(|| grant(everyone, dto::Permission::READ));
+    [grant(tenant, dto::Permission::FULL_CONTROL)].into_iter().chain(public).collect()
 }
 
 pub(super) fn tag_set(tags: BTreeMap<String, String>) -> dto::TagSet {

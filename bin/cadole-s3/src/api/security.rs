@@ -1,6 +1,7 @@
 //! The security settings of buckets: default encryption, the public access block and ownership controls.
 
 use proto::wire::{PublicAccess, SetBucket};
+use s3::buckets::echo;
 use s3::{Code, Error};
 use s3s::dto;
 
@@ -14,7 +15,8 @@ pub(super) async fn get_bucket_encryption(
     input: dto::GetBucketEncryptionInput,
 ) -> ApiResult<dto::GetBucketEncryptionOutput> {
     fields!(input: GetBucketEncryptionInput { bucket } except { expected_bucket_owner });
-    if !call.context.head_bucket(&bucket).await?.encrypts {
+    let found = call.context.head_bucket(&bucket).await?;
+    if !found.encrypts {
         return Err(Error::new(
             Code::ServerSideEncryptionConfigurationNotFoundError,
             "the bucket has no default encryption configuration",
@@ -26,6 +28,7 @@ pub(super) async fn get_bucket_encryption(
     };
     let rule = dto::ServerSideEncryptionRule {
         apply_server_side_encryption_by_default: Some(by_default),
+        bucket_key_enabled: found.echoes.get(echo::BUCKET_KEY).and_then(|text| text.parse().ok()),
         ..Default::default()
     };
     let rules = dto::ServerSideEncryptionConfiguration { rules: vec![rule] };
@@ -41,8 +44,8 @@ pub(super) async fn put_bucket_encryption(
     let [rule] = <[_; 1]>::try_from(rules)
         .map_err(|_| malformed("an encryption configuration must have exactly one rule"))?;
     fields!(rule: ServerSideEncryptionRule {
-        apply_server_side_encryption_by_default, blocked_encryption_types
-    } except { bucket_key_enabled });
+        apply_server_side_encryption_by_default, blocked_encryption_types, bucket_key_enabled
+    });
     let blocked = blocked_encryption_types.and_then(|blocked| blocked.encryption_type).unwrap_or_default();
     if blocked.iter().any(|kind| kind.as_str() != "NONE") {
         return Err(unsupported("blocking encryption types is not supported: omit BlockedEncryptionTypes"));
@@ -52,7 +55,8 @@ pub(super) async fn put_bucket_encryption(
     })?;
     fields!(by_default: ServerSideEncryptionByDefault { kms_master_key_id, sse_algorithm });
     sse_mode(Some(sse_algorithm.as_str()), kms_master_key_id.is_some(), None)?;
-    let set = SetBucket { encrypts: Some(true), ..Default::default() };
+    let echoes = echo::set(echo::BUCKET_KEY, bucket_key_enabled);
+    let set = SetBucket { encrypts: Some(true), echoes, ..Default::default() };
     call.context.set_bucket(&bucket, set).await?;
     ok(dto::PutBucketEncryptionOutput {})
 }
@@ -77,7 +81,8 @@ pub(super) async fn get_public_access_block(
         let text = "the bucket has no public access block";
         Error::new(Code::NoSuchPublicAccessBlockConfiguration, text)
     };
-    let access = found.public_access.ok_or_else(none)?;
+    let empty = found.echoes.contains_key(echo::ACCESS_BLOCK).then(PublicAccess::default);
+    let access = found.public_access.or(empty).ok_or_else(none)?;
     let configuration = dto::PublicAccessBlockConfiguration {
         block_public_acls: Some(access.blocks_lists),
         ignore_public_acls: Some(access.ignores_lists),
@@ -102,7 +107,8 @@ pub(super) async fn put_public_access_block(
         blocks_policies: block_public_policy.unwrap_or_default(),
         is_restricted: restrict_public_buckets.unwrap_or_default(),
     };
-    let set = SetBucket { public_access: Some(access), ..Default::default() };
+    let echoes = echo::set(echo::ACCESS_BLOCK, (access == PublicAccess::default()).then_some("empty"));
+    let set = SetBucket { public_access: Some(access), echoes, ..Default::default() };
     call.context.set_bucket(&bucket, set).await?;
     ok(dto::PutPublicAccessBlockOutput {})
 }
@@ -112,7 +118,8 @@ pub(super) async fn delete_public_access_block(
     input: dto::DeletePublicAccessBlockInput,
 ) -> ApiResult<dto::DeletePublicAccessBlockOutput> {
     fields!(input: DeletePublicAccessBlockInput { bucket } except { expected_bucket_owner });
-    let set = SetBucket { public_access: Some(PublicAccess::default()), ..Default::default() };
+    let echoes = echo::set(echo::ACCESS_BLOCK, None::<&str>);
+    let set = SetBucket { public_access: Some(PublicAccess::default()), echoes, ..Default::default() };
     call.context.set_bucket(&bucket, set).await?;
     no_content(dto::DeletePublicAccessBlockOutput {})
 }

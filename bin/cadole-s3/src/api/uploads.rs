@@ -25,7 +25,7 @@ pub(super) async fn create_multipart_upload(
     new_object!(new, key_md5 = input: CreateMultipartUploadInput { bucket, checksum_algorithm, checksum_type, key } except {});
     let checksum = checksum_of_upload(checksum_algorithm.as_ref(), checksum_type.as_ref())?;
     let (id, encryption) =
-        call.context.create_upload(&bucket, &key, new.attributes(call, &bucket)?, checksum).await?;
+        call.context.create_upload(&bucket, &key, new.attributes(call, &bucket).await?, checksum).await?;
     let mut output = dto::CreateMultipartUploadOutput {
         bucket: Some(bucket),
         key: Some(key),

@@ -20,7 +20,7 @@ pub(super) async fn put_object(call: &Call, input: dto::PutObjectInput) -> ApiRe
     if write_offset_bytes.is_some() {
         return Err(unsupported("appending to an object is not supported: upload the whole object"));
     }
-    let (attributes, condition) = (new.attributes(call, &bucket)?, call.condition()?);
+    let (attributes, condition) = (new.attributes(call, &bucket).await?, call.condition()?);
     let (body, expected) = call.upload(body)?;
     let stored = call.context.put_object(&bucket, &key, body, attributes, condition, expected).await?;
     // The length of a form's file is unknown here, and the response to a form has no expiry header.
@@ -54,7 +54,7 @@ pub(super) async fn copy_object(
         copy_source_if_unmodified_since, expected_source_bucket_owner, if_match, if_none_match,
     });
     let options = CopyOptions {
-        attributes: new.attributes(call, &bucket)?,
+        attributes: new.attributes(call, &bucket).await?,
         replaces_metadata: replaces(metadata_directive.as_ref().map(dto::MetadataDirective::as_str))?,
         replaces_tags: replaces(tagging_directive.as_ref().map(dto::TaggingDirective::as_str))?,
         checksum: checksum_algorithm.map(|name| Algorithm::named(name.as_str())?.stored()).transpose()?,

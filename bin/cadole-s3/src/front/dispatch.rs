@@ -72,7 +72,12 @@ pub(super) async fn dispatch(
             }
             // The document is in memory as it came, in its plain form, and parsed.
             _document_memory = Some(call.context.reserve(2 * bytes_max).await?);
-            let document = xml::normalize(&read_document(&call, route, body, bytes_max).await?)?;
+            let document = read_document(&call, route, body, bytes_max).await?;
+            let document = if route.subresource == "policy" {
+                checked_json(document)?
+            } else {
+                xml::normalize(&document)?
+            };
             call.length = Some(document.len() as u64);
             body = document.into();
         }
@@ -82,6 +87,17 @@ pub(super) async fn dispatch(
         *response.body_mut() = document.into();
     }
     Ok(response)
+}
+
+/// `s3s` would refuse these policies without a reason.
+fn checked_json(document: Bytes) -> Result<Bytes, Error> {
+    if document.is_empty() || str::from_utf8(&document).is_err() {
+        return Err(Error::new(
+            Code::MalformedPolicy,
+            "the policy is empty or not in UTF-8: save it as UTF-8",
+        ));
+    }
+    Ok(document)
 }
 
 fn too_long(call: &Call) -> Error {

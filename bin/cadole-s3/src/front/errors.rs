@@ -13,6 +13,12 @@ use crate::{text, xml};
 /// The response to a request that was refused, by the gateway or by `s3s`.
 pub(super) struct ErrorResponse(pub(super) Box<Response<Body>>);
 
+impl ErrorResponse {
+    pub(super) fn is(&self, code: Code) -> bool {
+        element(&self.0, "Code").is_some_and(|name| name == code.name())
+    }
+}
+
 impl From<Error> for ErrorResponse {
     fn from(Error { code, message, headers }: Error) -> Self {
         let mut response = Response::new(Body::empty());

@@ -5,6 +5,7 @@ use http::request::Parts;
 use http::{HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
 use proto::limits::KEY_BYTES_MAX;
+use s3::public::PublicName;
 use s3::{Code, Error};
 
 use crate::{checksums, text};
@@ -24,6 +25,7 @@ const SIGNATURE_PARAMETERS: [&str; 10] = [
 ];
 
 /// The head of a request.
+#[derive(Clone)]
 pub(super) struct Head {
     pub(super) parts: Parts,
     /// Empty for a request to the whole service.
@@ -86,7 +88,7 @@ impl Head {
             None => path.split_once('/').unwrap_or((path, "")),
         };
         if of_host.is_some() || !path.is_empty() {
-            s3::access::bucket_name(bucket)?;
+            PublicName::parse(bucket)?;
         }
         if key.len() > KEY_BYTES_MAX {
             return Err(Error::new(

@@ -2,17 +2,20 @@
 //!
 //! 1. [`head`] and [`routes`] find the call, and decide on each parameter.
 //! 2. [`signature`] or [`form`] authenticates the sender. Until then, the [`body`] is not read, except for the fields of a form.
-//! 3. The request is admitted if its tenant is within its rate and its share.
+//! 3. The request is admitted if its tenant is within its share, and waits for its turn under the rate. Anonymous readers go
+//!    through [`public`].
 //! 4. [`mod@dispatch`] checks a document, and hands the request to [`api`].
 //! 5. The response gets the request's id and its [`cors`] headers, and is counted. The request is logged with its [`record`].
 
 mod body;
+mod chunks;
 mod cors;
 mod dispatch;
 mod errors;
 mod form;
 mod head;
 mod policy;
+mod public;
 mod record;
 mod routes;
 mod shortcut;
@@ -20,19 +23,23 @@ mod signature;
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use env::rpc::Local;
-use env::{Env, Rng};
+use env::{Clock, Env, Rng};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use http::header::{CACHE_CONTROL, CONNECTION, EXPECT, VARY};
+use http::header::{
+    CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, ETAG, EXPECT, LAST_MODIFIED, VARY,
+};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
 use hyper::body::{Body as _, Incoming};
 use os::Host;
 use os::http::Exchange;
-use s3::{Caller, Code, Error, Gateway};
+use proto::public::SEPARATOR;
+use s3::public::PublicName;
+use s3::{Caller, Code, Error, Gateway, RequestContext};
 use s3s::Body;
 use s3s::service::S3Service;
 
@@ -40,6 +47,7 @@ use crate::api::{self, Call};
 use crate::config::Config;
 use crate::text;
 use body::RequestBody;
+pub(crate) use chunks::Trailers;
 use cors::CrossOrigin;
 pub(crate) use daemon::proxies::{Network, Proxies, ProxyHeader};
 use dispatch::dispatch;
@@ -210,16 +218,21 @@ impl Service {
         // The query may have added headers.
         record.note_route(route, &head);
         route.check_headers(&head)?;
-        let caller = match caller {
-            Some(caller) => caller,
-            None => self.anonymous_caller(&head, route).await.inspect(|caller| record.note_caller(caller))?,
+        let name = PublicName::parse(&head.bucket).ok();
+        let Some(caller) = caller.filter(|caller| name.iter().all(|name| name.is_of(caller))) else {
+            return Box::pin(self.serve_public(head, route, exchange, record)).await;
         };
-        let call = Call {
-            trailers,
-            length: body.size_hint().exact(),
-            ..self.admit(caller, &head, exchange, record)?
-        };
-        dispatch(&self.api, route, head, call, body).await
+        head.bucket = name.map(|name| name.bucket.to_string()).unwrap_or_default();
+        let length = body.size_hint().exact();
+        let call = Call { trailers, length, ..self.admit(caller, &head, exchange, record).await? };
+        let read =
+            route.reads_object().then(|| (call.context.clone(), head.bucket.clone(), head.key.clone()));
+        match (dispatch(&self.api, route, head, call, body).await, read) {
+            (Err(failed), Some((context, bucket, key))) => {
+                Box::pin(after_failed_read(&context, &bucket, &key, failed)).await
+            }
+            (response, _) => response,
+        }
     }
 
     async fn serve_form(
@@ -249,28 +262,10 @@ impl Service {
         self.note_caller(&caller, record);
         let (bucket, location) = (head.bucket.clone(), form.location(&head, self.is_https));
         let body = form.to_put(&self.gateway, &mut head, file)?;
-        let call = Call { length_max: Some(length_max), ..self.admit(caller, &head, exchange, record)? };
+        let call =
+            Call { length_max: Some(length_max), ..self.admit(caller, &head, exchange, record).await? };
         let response = dispatch(&self.api, Route::of(&head)?, head, call, body).await?;
         Ok(form.finish_response(&bucket, location, response)?)
-    }
-
-    /// A request without a signature may read the current version of an object in a public bucket, as it is stored. A page that was
-    /// replaced may have been replaced for a reason, and ids of versions are easy to guess.
-    async fn anonymous_caller(&self, head: &Head, route: &Route) -> Result<Caller, Error> {
-        if !route.reads_object() || head.parameter("versionId").is_some() {
-            return Err(Error::new(
-                Code::AccessDenied,
-                "the request is not signed: sign it with an access key",
-            ));
-        }
-        let caller = self.gateway.anonymous_caller(&head.bucket).await?;
-        if head.query.iter().any(|(name, _)| Route::overrides_header(name)) {
-            return Err(Error::new(
-                Code::InvalidRequest,
-                "the response-* parameters require a signed request",
-            ));
-        }
-        Ok(caller)
     }
 
     /// Notes a verified signature, for the log and as the last use of its access key.
@@ -279,7 +274,7 @@ impl Service {
         self.gateway.note_key_use(caller, record.client());
     }
 
-    fn admit(
+    async fn admit(
         &self,
         caller: Caller,
         head: &Head,
@@ -287,7 +282,11 @@ impl Service {
         record: &Record,
     ) -> Result<Call, Error> {
         let context = self.gateway.context(caller);
-        exchange.admit(context.admit()?);
+        let (permit, wait) = context.admit()?;
+        exchange.admit(permit);
+        if !wait.is_zero() {
+            tokio::time::sleep(wait).await;
+        }
         let overrides = head.query.iter().filter(|(name, _)| Route::overrides_header(name));
         Ok(Call {
             context,
@@ -301,4 +300,40 @@ impl Service {
             day_ms: self.day_ms,
         })
     }
+}
+
+/// A signed read that finds no object may ask for one of Veeam's documents, or mean the public bucket of another tenant.
+async fn after_failed_read(
+    context: &RequestContext<Host>,
+    bucket: &str,
+    key: &str,
+    failed: ErrorResponse,
+) -> Result<Response<Body>, ErrorResponse> {
+    if failed.is(Code::NoSuchBucket)
+        && let Ok(Caller { tenant, .. }) = context.gateway().anonymous_caller(bucket).await
+        && tenant != context.caller.tenant
+    {
+        let text = format!(
+            "your tenant has no bucket {bucket}: to read the public bucket of that name, send no signature, or call it {tenant}{SEPARATOR}{bucket}"
+        );
+        return Err(Error::new(Code::NoSuchBucket, text).into());
+    }
+    if !failed.is(Code::NoSuchKey) && !failed.is(Code::AccessDenied) {
+        return Err(failed);
+    }
+    let Some(document) = context.veeam_document(bucket, key).await? else { return Err(failed) };
+    let headers = [
+        (CONTENT_TYPE, "application/xml".to_owned()),
+        (CONTENT_LENGTH, document.len().to_string()),
+        (ETAG, format!("\"{}\"", proto::text::hex(&s3::digest::md5(document.as_bytes())))),
+        (
+            LAST_MODIFIED,
+            httpdate::fmt_http_date(
+                UNIX_EPOCH + Duration::from_millis(context.env().clock().wall().as_millis()),
+            ),
+        ),
+    ];
+    let mut response = Response::new(Body::from(document));
+    response.headers_mut().extend(headers.map(|(name, value)| (name, text::header_value(&value))));
+    Ok(response)
 }

@@ -143,7 +143,13 @@ impl Record {
         (facts.unverified_key, facts.key) = (access_key.and_then(claimed), key.and_then(object_key));
     }
 
-    /// Notes the holder of a verified signature, or the anonymous reader of a public bucket.
+    /// Notes the tenant of a public bucket. An access key of another tenant stays in the record.
+    pub(super) fn note_reader(&self, caller: &Caller) {
+        let mut facts = self.0.lock();
+        (facts.tenant, facts.unverified_key) = (Some(caller.tenant.to_string()), None);
+    }
+
+    /// Notes the holder of a verified signature.
     pub(super) fn note_caller(&self, caller: &Caller) {
         let mut facts = self.0.lock();
         (facts.tenant, facts.access_key) = (Some(caller.tenant.to_string()), caller.key.clone());

@@ -96,6 +96,9 @@ static ROUTES: &[Route] = {
         route("PutBucketOwnershipControls", "PUT", Bucket, "ownershipControls", &[], SETTING),
         route("DeleteBucketOwnershipControls", "DELETE", Bucket, "ownershipControls", &[], Streamed),
         route("GetBucketPolicy", "GET", Bucket, "policy", &[], Streamed),
+        route("PutBucketPolicy", "PUT", Bucket, "policy", &[], Document(None)),
+        route("DeleteBucketPolicy", "DELETE", Bucket, "policy", &[], Streamed),
+        route("GetBucketPolicyStatus", "GET", Bucket, "policyStatus", &[], Streamed),
         route("GetPublicAccessBlock", "GET", Bucket, "publicAccessBlock", &[], Streamed),
         route("PutPublicAccessBlock", "PUT", Bucket, "publicAccessBlock", &[], SETTING),
         route("DeletePublicAccessBlock", "DELETE", Bucket, "publicAccessBlock", &[], Streamed),
@@ -106,6 +109,12 @@ static ROUTES: &[Route] = {
         route("GetBucketVersioning", "GET", Bucket, "versioning", &[], Streamed),
         route("PutBucketVersioning", "PUT", Bucket, "versioning", &[], SETTING),
         route("GetBucketWebsite", "GET", Bucket, "website", &[], Streamed),
+        route("PutBucketWebsite", "PUT", Bucket, "website", &[], Document(None)),
+        route("DeleteBucketWebsite", "DELETE", Bucket, "website", &[], Streamed),
+        route("GetBucketAccelerateConfiguration", "GET", Bucket, "accelerate", &[], Streamed),
+        route("GetBucketLogging", "GET", Bucket, "logging", &[], Streamed),
+        route("GetBucketNotificationConfiguration", "GET", Bucket, "notification", &[], Streamed),
+        route("GetBucketRequestPayment", "GET", Bucket, "requestPayment", &[], Streamed),
 
         route("GetObject", "GET", Object, "", READING, Streamed),
         route("HeadObject", "HEAD", Object, "", READING, Streamed),
@@ -132,18 +141,13 @@ static ROUTES: &[Route] = {
 /// Subresources of S3 without a route. A read of one of them must not be answered with the bucket or the object.
 const UNSUPPORTED_OF_BUCKETS: &[&str] = &[
     "abac",
-    "accelerate",
     "analytics",
     "events",
     "intelligent-tiering",
     "inventory",
-    "logging",
     "metadataConfiguration",
     "metadataTable",
     "metrics",
-    "notification",
-    "policyStatus",
-    "requestPayment",
     "session",
 ];
 const UNSUPPORTED_OF_OBJECTS: &[&str] = &["annotation", "renameObject", "restore", "select", "torrent"];
@@ -195,9 +199,23 @@ impl Route {
         }
     }
 
-    /// Whether the call reads an object, which is the only call that an anonymous client may make.
     pub(super) fn reads_object(&self) -> bool {
         self.parameters == READING
+    }
+
+    /// Whether the call only shows that a bucket exists.
+    pub(super) fn describes_bucket(&self) -> bool {
+        ["HeadBucket", "GetBucketLocation"].contains(&self.name)
+    }
+
+    /// Whether a policy or an ACL can open the call to anonymous clients.
+    pub(super) fn may_be_public(&self) -> bool {
+        self.reads_object() || self.describes_bucket() || self.name == "ListObjects"
+    }
+
+    /// Whether the request names a bucket and no parameter of its call, as a browser does that asks for the first page.
+    pub(super) fn is_bare(&self, head: &Head) -> bool {
+        self.subresource.is_empty() && !head.query.iter().any(|(name, _)| self.honours(name))
     }
 
     /// Whether this parameter replaces a header in the response to a read.
@@ -295,8 +313,8 @@ mod tests {
             ("PUT", "/files/k?uploadId=1", "", Err(Code::InvalidArgument)),
             ("PUT", "/files/k?partNumber=1", "", Err(Code::InvalidArgument)),
             ("DELETE", "/files/k?versionid=1", "", Err(Code::InvalidArgument)),
-            ("DELETE", "/files?website", "", Err(Code::NotImplemented)),
-            ("GET", "/files?notification", "", Err(Code::NotImplemented)),
+            ("PUT", "/files?logging", "", Err(Code::NotImplemented)),
+            ("GET", "/files?inventory", "", Err(Code::NotImplemented)),
             ("PUT", "/files/k", "content-range", Err(Code::NotImplemented)),
             ("PUT", "/files/k", "x-amz-copy-source-range", Err(Code::NotImplemented)),
             ("DELETE", "/files/k", "if-unmodified-since", Err(Code::NotImplemented)),

@@ -1,6 +1,6 @@
 //! Signatures in headers and URLs.
 //!
-//! Most requests of version 4 take a [shortcut](super::shortcut). `s3s` checks the others: they take a custom route, which hands
+//! Most requests of version 4 take a [shortcut](super::shortcut), as do those that `s3s` is too strict for. `s3s` checks the others: they take a custom route, which hands
 //! them back with their decoded bodies. Version 2 is checked here, because it leaves parts of the query unsigned, and `s3s` acts on
 //! those parts.
 
@@ -20,6 +20,7 @@ use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, TrailingH
 use s3s_sigv2::{Mode, create_string_to_sign};
 use subtle::ConstantTimeEq;
 
+use super::chunks::Trailers;
 use super::errors::{ErrorResponse, through};
 use super::head::Head;
 use super::routes::Route;
@@ -44,7 +45,7 @@ pub(super) struct Verified {
     pub(super) caller: Option<Caller>,
     /// The body without the framing of its chunks. It fails at its end if it is not the body that was signed.
     pub(super) body: Body,
-    pub(super) trailers: Option<TrailingHeaders>,
+    pub(super) trailers: Option<Trailers>,
 }
 
 /// The access key that a request names, whether or not its signature is right.
@@ -125,9 +126,9 @@ impl Verifier {
         if let Some(claim) = Claim::of(head, &body, self.gateway.env().clock().wall()) {
             let signer = self.gateway.signer(claim.access_key()).await?;
             if claim.is_signed_with(&signer.secret) {
-                let body = claim.guard(body);
+                let (body, trailers) = claim.guard(body, &signer.secret);
                 head.adopt_query()?;
-                return Ok(Verified { caller: Some(signer.caller.clone()), body, trailers: None });
+                return Ok(Verified { caller: Some(signer.caller.clone()), body, trailers });
             }
         }
         let (parts, body) =
@@ -135,6 +136,7 @@ impl Verifier {
         let unsigned = || Error::new(Code::AccessDenied, "the request has no valid signature");
         let Signed { key, trailers } = parts.extensions.get().cloned().ok_or_else(unsigned)?;
         head.adopt_query()?;
+        let trailers = trailers.map(Trailers::OfLibrary);
         Ok(Verified { caller: Some(self.gateway.signer(&key).await?.caller.clone()), body, trailers })
     }
 

@@ -18,9 +18,25 @@ pub(crate) struct PortalConfig {
     pub(super) issuer: Option<String>,
     pub(super) client_id: Option<String>,
     pub(super) administrator_acr: Option<Vec<String>>,
+    #[serde(default)]
+    pub(super) administrator_claim: FactorClaim,
+    #[serde(default)]
+    pub(super) trusted_audiences: Vec<String>,
     pub(crate) provider_ca: Option<PathBuf>,
     #[serde(default)]
     pub(super) development: bool,
+}
+
+/// The claim of an ID token that proves a second factor.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum FactorClaim {
+    #[default]
+    Acr,
+    /// The authentication contexts of Entra ID.
+    Acrs,
+    /// The methods of RFC 8176.
+    Amr,
 }
 
 impl PortalConfig {
@@ -55,9 +71,15 @@ impl PortalConfig {
                 );
                 Ok(())
             }
-            (None, None, None) if self.development && self.provider_ca.is_none() => Ok(()),
+            (None, None, None) if self.development && !self.describes_provider() => Ok(()),
             _ => bail!("[portal] needs all of issuer, client_id and administrator_acr"),
         }
+    }
+
+    fn describes_provider(&self) -> bool {
+        self.provider_ca.is_some()
+            || self.administrator_claim != FactorClaim::Acr
+            || !self.trusted_audiences.is_empty()
     }
 }
 

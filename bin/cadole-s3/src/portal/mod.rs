@@ -3,6 +3,7 @@
 //! It has a port of its own, so a firewall can keep S3 clients away from it, and their load does not delay a freeze.
 
 mod config;
+mod id_token;
 mod provider;
 
 use std::convert::Infallible;

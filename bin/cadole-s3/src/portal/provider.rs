@@ -1,19 +1,19 @@
 //! Verifies ID tokens with the keys that the identity provider publishes. No key or address ever comes from a token.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, ensure};
 use env::Lock;
-use openidconnect::core::CoreJwsSigningAlgorithm::{EcdsaP256Sha256, RsaSsaPkcs1V15Sha256};
-use openidconnect::core::{CoreIdToken, CoreIdTokenVerifier, CoreJsonWebKeySet};
-use openidconnect::{ClaimsVerificationError, ClientId, IssuerUrl, Nonce};
+use openidconnect::IssuerUrl;
+use openidconnect::core::CoreJsonWebKeySet;
 use proto::text::with_causes;
-use proto::wire::{PortalAccount, PortalProblem, PortalRefusal};
+use proto::wire::{PortalProblem, PortalRefusal};
 use s3::portal::VerifiedToken;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::config::{PortalConfig, is_loopback, secure_url};
+use super::id_token::{Expected, IdToken};
 
 /// A key that the provider has withdrawn is accepted for at most this time.
 const KEYS_KEPT: Duration = Duration::from_secs(300);
@@ -24,8 +24,7 @@ const DOCUMENT_BYTES_MAX: usize = 256 << 10;
 
 pub(super) struct Provider {
     issuer: IssuerUrl,
-    client_id: ClientId,
-    administrator_acr: Vec<String>,
+    expected: Expected,
     http: reqwest::Client,
     keys: Lock<Option<(Instant, CoreJsonWebKeySet)>>,
     /// The last attempt. Concurrent sign-ins wait here, and share one attempt.
@@ -67,9 +66,14 @@ impl Provider {
             http = http.tls_certs_only([]);
         }
         Ok(Some(Self {
+            expected: Expected {
+                issuer: issuer.to_string(),
+                client_id: config.client_id.clone().unwrap_or_default(),
+                trusted_audiences: config.trusted_audiences.clone(),
+                factor_claim: config.administrator_claim,
+                factor_values: config.administrator_acr.clone().unwrap_or_default(),
+            },
             issuer,
-            client_id: ClientId::new(config.client_id.clone().unwrap_or_default()),
-            administrator_acr: config.administrator_acr.clone().unwrap_or_default(),
             http: http
                 .build()
                 .context("no certificate authority for portal.issuer: set portal.provider_ca")?,
@@ -81,36 +85,15 @@ impl Provider {
     pub(super) async fn verify(&self, text: &str) -> Result<VerifiedToken, PortalRefusal> {
         let bad =
             |reason: &str| PortalProblem::BadToken.because(format!("the ID token is not valid: {reason}"));
-        let (token, (signed_part, _)) = (text.parse::<CoreIdToken>().ok().zip(text.rsplit_once('.')))
-            .ok_or_else(|| bad("it is not a signed JWT with the required claims"))?;
-        let verify = |keys| {
-            let verifier =
-                CoreIdTokenVerifier::new_public_client(self.client_id.clone(), self.issuer.clone(), keys)
-                    .set_allowed_algs([RsaSsaPkcs1V15Sha256, EcdsaP256Sha256]);
-            // Only the portal knows the browser's nonce. Access, logout and refreshed tokens usually have none.
-            let has_nonce = |nonce: Option<&Nonce>| nonce.map(drop).ok_or_else(|| "it is missing".to_owned());
-            token.claims(&verifier, has_nonce).cloned()
-        };
+        let token = IdToken::parse(text).map_err(bad)?;
         let known = self.keys.lock().clone().filter(|(since, _)| since.elapsed() < KEYS_KEPT);
-        let claims = match known.map(|(_, keys)| verify(keys)) {
-            // The provider may have a new key.
-            None | Some(Err(ClaimsVerificationError::SignatureVerification(_))) => {
-                verify(self.fresh_keys().await?)
-            }
-            Some(result) => result,
-        };
-        let claims = claims.map_err(|error| bad(&with_causes(&error)))?;
-        if claims.authorized_party().is_some_and(|party| *party != self.client_id) {
-            return Err(bad("it was issued to another client"));
+        // The provider may have a new key.
+        if !known.is_some_and(|(_, keys)| token.is_signed_by(&keys))
+            && !token.is_signed_by(&self.fresh_keys().await?)
+        {
+            return Err(bad("no key of the provider has signed it"));
         }
-        Ok(VerifiedToken {
-            account: PortalAccount { issuer: self.issuer.to_string(), subject: claims.subject().to_string() },
-            signed_part: signed_part.into(),
-            issued_ms: u64::try_from(claims.issue_time().timestamp_millis()).unwrap_or_default(),
-            has_second_factor: claims
-                .auth_context_ref()
-                .is_some_and(|acr| self.administrator_acr.contains(acr)),
-        })
+        token.accept(&self.expected, crate::text::timestamp(SystemTime::now()).as_millis()).map_err(bad)
     }
 
     async fn fresh_keys(&self) -> Result<CoreJsonWebKeySet, PortalRefusal> {

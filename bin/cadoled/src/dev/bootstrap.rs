@@ -55,6 +55,14 @@ pub(super) async fn without_tenant(dir: &Path, layout: &Layout) -> anyhow::Resul
     let mut last = String::from("no answer yet");
     while start.elapsed() < START_TIMEOUT {
         match admin.status().await {
+            // The first groups would avoid a disk that is not open yet, and the new cluster would be uneven.
+            Ok(status)
+                if status.profiles.is_empty()
+                    && has_disk_down(&status)
+                    && start.elapsed() < START_TIMEOUT / 2 =>
+            {
+                "a disk is not open yet".clone_into(&mut last);
+            }
             Ok(status)
                 if status.nodes.len() == layout.nodes.len()
                     && all_up(&status)

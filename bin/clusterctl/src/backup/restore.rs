@@ -172,12 +172,19 @@ impl Server {
         let spinner = progress::spinner("comparing the state with the storage nodes");
         let losses = losses::find(&caller, &state).await?;
         spinner.finish_and_clear();
+        let public = state.read(|state, kv| state.public_buckets(kv))?;
         let listed: Vec<String> =
             members.iter().map(|member| format!("{}={}", member.id, member.address)).collect();
         if session.format == Format::Text {
             line(&plan(&totals, time_ms, &listed, &losses));
             for text in removals.text() {
                 line(&text);
+            }
+            for (tenant, bucket) in &public {
+                let warning = crate::public::warning(&format!("{tenant}/{}", bucket.name), bucket);
+                if let Some(text) = warning {
+                    line(&format!("warning  {text}"));
+                }
             }
             if let Some(discarded) = &discarded {
                 line(&discarded::text(discarded));
@@ -195,6 +202,9 @@ impl Server {
             "extents_lost": losses.extents, "bytes_lost": losses.bytes, "map_changed": losses.has_map_changed,
             "silent_nodes": losses.silent_nodes, "groups_unknown": losses.groups_unknown, "done": !self.dry_run,
             "discarded": discarded.as_ref().map(discarded::json), "removals": removals.json(),
+            "public_buckets": Vec::from_iter(public.iter().map(|(tenant, bucket)| {
+                json!({ "tenant": tenant, "bucket": bucket.name, "public": crate::public::to_json(bucket) })
+            })),
         });
         session.format.print(&json, || match self.dry_run {
             true => "nothing was changed".to_owned(),

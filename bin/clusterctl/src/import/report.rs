@@ -20,7 +20,13 @@ pub(super) fn heading(import: &Import, with_versions: bool) -> String {
     ] {
         text.extend(applies.then_some(words));
     }
-    if !with_versions {
+    let exposure = settings.exposure();
+    if !exposure.read_prefixes.is_empty() || !exposure.list_prefixes.is_empty() {
+        text.push_str(&format!("\npublic      {exposure}"));
+    }
+    if with_versions {
+        text.push_str("\nwarning     versions get new ids: programs that store version ids, such as Grist, must copy their data themselves");
+    } else {
         text.push_str("\nleaves      older versions and delete markers, if the source has any; only a first import can add --versions");
     }
     text

@@ -92,16 +92,19 @@ pub(super) fn earlier_changes(
     let suspect = ledger.alarm.as_ref().and_then(|alarm| alarm.actor.as_ref());
     // An intruder has to lift locks before he can delete. Such changes have no events, so their hour stands for them.
     let of_versions =
-        history.activity.iter().filter(|hour| hour.locks + hour.tags > 0).map(|hour| wire::Event {
-            time_ms: hour.first_ms,
-            actor: hour.actor.clone(),
-            act: "change-versions".to_owned(),
-            detail: format!(
-                "the locks of {} and the tags of {}, between this time and {}",
-                count(hour.locks, "version"),
-                hour.tags,
-                exact_time(hour.last_ms)
-            ),
+        history.activity.iter().filter(|hour| hour.locks + hour.tags + hour.acls > 0).map(|hour| {
+            wire::Event {
+                time_ms: hour.first_ms,
+                actor: hour.actor.clone(),
+                act: "change-versions".to_owned(),
+                detail: format!(
+                    "the locks of {}, the tags of {} and the ACLs of {}, between this time and {}",
+                    count(hour.locks, "version"),
+                    hour.tags,
+                    hour.acls,
+                    exact_time(hour.last_ms)
+                ),
+            }
         });
     let mut changes = Vec::from_iter(history.events.iter().cloned().chain(of_versions));
     changes.retain(|event| suspect.is_some() && event.actor.as_ref() == suspect && event.time_ms <= time_ms);
@@ -126,6 +129,7 @@ impl Report {
             sum.lost.get_or_insert_default().add(row.lost.unwrap_or_default());
             (sum.settings, sum.tags, sum.locks) =
                 (sum.settings + row.settings, sum.tags + row.tags, sum.locks + row.locks);
+            sum.acls += row.acls;
         }
         let mut actors: Vec<_> = actors.into_values().collect();
         actors.sort_by_key(|sum| std::cmp::Reverse(sum.lost.unwrap_or_default().versions));
@@ -149,7 +153,7 @@ impl Report {
             json!({
                 "actor": actor_json(sum.actor.as_ref()), "first_ms": sum.first_ms, "last_ms": sum.last_ms,
                 "put": quantity_json(sum.put.unwrap_or_default()), "lost": quantity_json(sum.lost.unwrap_or_default()),
-                "settings": sum.settings, "tags": sum.tags, "locks": sum.locks,
+                "settings": sum.settings, "tags": sum.tags, "locks": sum.locks, "acls": sum.acls,
             })
         };
         let event = |event: &wire::Event| json!({ "time_ms": event.time_ms, "actor": actor_json(event.actor.as_ref()), "act": event.act, "detail": event.detail });
@@ -242,8 +246,8 @@ impl Report {
     fn actors_table(&self) -> String {
         let row = |sum: &wire::Activity| {
             let [put, lost] = [sum.put, sum.lost].map(|quantity| quantity_text(quantity.unwrap_or_default()));
-            let [settings, tags, locks] =
-                [sum.settings, sum.tags, sum.locks].map(|number| number.to_string());
+            let [settings, tags, locks, acls] =
+                [sum.settings, sum.tags, sum.locks, sum.acls].map(|number| number.to_string());
             vec![
                 actor_text(sum.actor.as_ref()),
                 time(sum.first_ms),
@@ -253,10 +257,12 @@ impl Report {
                 settings,
                 tags,
                 locks,
+                acls,
             ]
         };
-        let header = ["actor", "first", "last", "put", "deleted or replaced", "settings", "tags", "locks"];
-        table(&header, &[3, 4, 5, 6, 7], self.actors.iter().map(row).collect())
+        let header =
+            ["actor", "first", "last", "put", "deleted or replaced", "settings", "tags", "locks", "ACLs"];
+        table(&header, &[3, 4, 5, 6, 7, 8], self.actors.iter().map(row).collect())
     }
 }
 

@@ -241,6 +241,7 @@ async fn warnings(
     if brings_versions {
         warnings.extend(recipient.warnings(restore.as_of_ms, false).await?);
     }
+    warnings.extend(publications(session, restore, plan).await?);
     if !restore.into.is_empty() {
         return Ok(warnings);
     }
@@ -278,6 +279,28 @@ async fn warnings(
         ));
     }
     Ok(warnings)
+}
+
+/// The buckets that are public after the restore, if it changes their settings or may change their objects.
+async fn publications(
+    session: &Session,
+    restore: &wire::Restore,
+    plan: &Plan,
+) -> anyhow::Result<Vec<String>> {
+    let present = session.connect().await?.tenant(restore.tenant.parse()?).buckets().await?;
+    let changes_objects = plan.counts.objects + plan.counts.acls > 0;
+    let mut lines = Vec::new();
+    for now in present {
+        let change =
+            plan.buckets.iter().find(|change| name_of(change) == now.name && restore.into.is_empty());
+        let target = if restore.into.is_empty() { &restore.bucket } else { &restore.into };
+        if (target.is_empty() || *target == now.name) && (changes_objects || change.is_some()) {
+            let after = change.and_then(|change| change.outcome(!restore.prefix.is_empty())).unwrap_or(&now);
+            let after = wire::Bucket { is_open_at_gateway: now.is_open_at_gateway, ..after.clone() };
+            lines.extend(crate::public::warning(&now.name, &after));
+        }
+    }
+    Ok(lines)
 }
 
 /// The expiry rules that a bucket had then, and has now. They count from the old times of the restored versions.
@@ -386,6 +409,7 @@ fn counts_text(restore: &wire::Restore, counts: &wire::RestoreCounts) -> Vec<Str
     let lines = [
         Some(labelled("restores", &format!("{objects} with {}, and {older}", size(counts.bytes)))),
         line("tags", counts.tags, format!("of {}", count(counts.tags, "version"))),
+        line("ACLs", counts.acls, format!("of {}", count(counts.acls, "version"))),
         line("locks", counts.locks, format!("of {}", count(counts.locks, "version"))),
         line(
             if restore.removes_newer { "removes" } else { "keeps" },
@@ -409,7 +433,7 @@ fn counts_json(counts: &wire::RestoreCounts) -> Value {
         "versions_read": counts.versions_read, "objects": counts.objects, "bytes": counts.bytes,
         "older_versions": counts.older_versions, "newer_keys": counts.newer_keys, "newer_examples": examples,
         "removed_versions": counts.removed_versions, "tags": counts.tags, "locks": counts.locks, "unlocked": counts.unlocked,
-        "locks_kept": counts.locks_kept, "buckets": counts.buckets, "buckets_differing": counts.buckets_differing,
+        "locks_kept": counts.locks_kept, "buckets": counts.buckets, "buckets_differing": counts.buckets_differing, "acls": counts.acls,
     })
 }
 

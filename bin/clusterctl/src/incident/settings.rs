@@ -131,7 +131,7 @@ fn cors_text(rule: &wire::CorsRule) -> String {
     joined(parts, ", ", "")
 }
 
-/// The settings of a bucket that lock or delete a new version.
+/// The settings of a bucket that lock, delete or publish a new version.
 pub(crate) fn applied_settings(bucket: &wire::Bucket) -> Vec<String> {
     let rules = bucket.deleting_rules().map(|rule| format!("an expiry rule ({})", rule_text(rule)));
     bucket
@@ -139,6 +139,7 @@ pub(crate) fn applied_settings(bucket: &wire::Bucket) -> Vec<String> {
         .map(|default| format!("a default retention ({default})"))
         .into_iter()
         .chain(rules)
+        .chain(Some(bucket.exposure()).filter(|it| !it.is_none()).map(|it| format!("public access ({it})")))
         .collect()
 }
 
@@ -149,7 +150,8 @@ pub(crate) fn refuse_later_settings(
     remedy: &str,
 ) -> anyhow::Result<()> {
     let known = then.map(applied_settings).unwrap_or_default();
-    let mut later = applied_settings(now);
+    // The setting of a gateway has no history, and no intruder can have made it.
+    let mut later = applied_settings(&wire::Bucket { is_open_at_gateway: false, ..now.clone() });
     later.retain(|setting| !known.contains(setting));
     ensure!(
         later.is_empty(),
@@ -195,6 +197,21 @@ fn describe(setting: Setting, bucket: &wire::Bucket) -> (&'static str, String) {
             joined(blocks.map(|(is_on, name)| is_on.then(|| name.to_owned())), ", ", "none"),
         ),
         Setting::OwnerEnforced => ("owner enforced", switch(bucket.is_owner_enforced)),
+        Setting::PublicAccess => (
+            "public access",
+            match (bucket.allows_public, &bucket.policy) {
+                (false, _) => "not allowed".to_owned(),
+                (true, None) => "allowed, without a policy".to_owned(),
+                (true, Some(policy)) => format!("allowed, with a policy for {}", policy.exposure()),
+            },
+        ),
+        Setting::Website => (
+            "index and error documents",
+            bucket.website.as_ref().map_or_else(
+                || "none".to_owned(),
+                |it| format!("{}, {}", quoted(&it.index), quoted(&it.error)),
+            ),
+        ),
     }
 }
 

@@ -88,6 +88,9 @@ pub(crate) struct NewKey {
     /// Also let the key set retentions and legal holds, as the preset full does.
     #[arg(long)]
     lock: bool,
+    /// Also let the key delete versions that have no lock, as Veeam and Grist need to, and as the preset full can.
+    #[arg(long)]
+    delete_versions: bool,
     /// Also let the key override retentions in GOVERNANCE mode, and lift legal holds.
     #[arg(long)]
     bypass: bool,
@@ -174,6 +177,13 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
     grant.rights.extend(new.lock.then_some(i32::from(Right::Lock)));
     grant.rights.extend(new.bypass.then_some(i32::from(Right::Bypass)));
     grant.rights.dedup();
+    if new.delete_versions {
+        anyhow::ensure!(
+            preset != Preset::Read,
+            "--delete-versions needs a preset that may delete: use --preset backup"
+        );
+        grant.push_rights(Right::DeleteVersions);
+    }
     let grants = vec![grant];
     let tenant = session.tenant().await?.name().to_string();
     let cluster = session.connect().await?;
@@ -269,6 +279,7 @@ fn right_name(right: i32) -> &'static str {
         Ok(Right::Configure) => "configure",
         Ok(Right::Lock) => "lock",
         Ok(Right::Bypass) => "bypass",
+        Ok(Right::DeleteVersions) => "delete-versions",
         Ok(Right::Unspecified) | Err(_) => "unknown",
     }
 }

@@ -430,10 +430,19 @@ async fn create_bucket(
         encrypts: settings.encrypts.then_some(true),
         public_access: settings.public_access,
         is_owner_enforced: Some(settings.is_owner_enforced),
+        website: settings.website,
+        echoes: settings.echoes,
         quota: None,
         expiry: None,
+        allows_public: None,
+        policy: None,
     };
     target.ask(set).await?;
+    if settings.allows_public {
+        note(
+            "the new bucket is private, unlike that of the point: see `clusterctl bucket public`, and set the policy again",
+        );
+    }
     if !settings.expiry.is_empty()
         || settings.quota.is_some()
         || settings.lock.is_some_and(|lock| lock != Default::default())

@@ -23,9 +23,9 @@ pub(super) async fn of_take_over(
     take_over: wire::TakeOver,
 ) -> anyhow::Result<Vec<String>> {
     let mut lines = of_site(&cluster.admin().status().await?, vault);
-    match try_join(expiry_rules(cluster, vault), ended_tenants(cluster, vault)).await {
+    match try_join(resuming_settings(cluster, vault), ended_tenants(cluster, vault)).await {
         Err(error) if error.code() == Some(ErrorCode::Forbidden) => lines.push(
-            "Only operators see the expiry rules that resume, and the tenants that were removed or erased."
+            "Only operators see the expiry rules that resume, the public buckets, and the tenants that were removed or erased."
                 .to_owned(),
         ),
         found => lines.extend(<[_; 2]>::from(found?).concat()),
@@ -60,10 +60,16 @@ fn of_site(status: &wire::GetStatusReply, vault: &VaultState) -> Vec<String> {
     lines
 }
 
-async fn expiry_rules(cluster: &Cluster<Host>, vault: &VaultState) -> Result<Vec<String>, client::Error> {
+async fn resuming_settings(
+    cluster: &Cluster<Host>,
+    vault: &VaultState,
+) -> Result<Vec<String>, client::Error> {
     let mut lines = Vec::new();
     for (name, point) in vault.points.iter().filter(|(name, point)| name.is_bucket() && !point.is_empty()) {
         let bucket = bucket_settings(cluster, name, point.number).await?;
+        lines.extend(
+            crate::public::warning(&name.to_string(), &bucket).map(|text| format!("warning: {text}")),
+        );
         let mut rules = bucket.deleting_rules();
         lines.extend(
             rules

@@ -47,6 +47,7 @@ impl MetaState {
         row.lost.get_or_insert_default().add(tally.lost);
         row.settings += tally.settings;
         row.tags += tally.tags;
+        row.acls += tally.acls;
         row.locks += tally.locks;
         tx.put(t::ACTIVITY, key, &row);
         Ok(())

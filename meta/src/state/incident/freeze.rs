@@ -25,6 +25,7 @@ impl MetaState {
                 self.check_writable(tenant, false)
             }
             Effect::Locks | Effect::Restores | Effect::Administers | Effect::Continues => Ok(()),
+            Effect::Withdraws(_) => Ok(()),
             // A setting deletes nothing while the tenant is frozen, and operators have to correct the settings of an intruder.
             Effect::Configures(_) if by_operator => Ok(()),
             Effect::Writes | Effect::Configures(_) => self.check_writable(tenant, tx.lacks_room),

@@ -1,4 +1,4 @@
-//! The values that changes have replaced: the settings of buckets, and the tags and locks of versions.
+//! The values that changes have replaced: the settings of buckets, and the tags, ACLs and locks of versions.
 //!
 //! The value at a time is in the first row after that time. Without such a row, it is the present value. Rows are in the purge
 //! queue of their tenant, so they last as long as deleted versions.
@@ -62,7 +62,7 @@ impl MetaState {
     pub(super) fn bucket_state(&self, tx: &Tx<'_>, tenant: &str, bucket: &str) -> Result<BucketState> {
         let Ok(row) = self.bucket(tenant, bucket) else { return Ok(BucketState::default()) };
         let lock = row.lock.map(|lock| wire::BucketLock { retained_until_ms: 0, holds: 0, ..lock });
-        let wire::BucketRow { profile, versioning, quota, is_quota_of_tenant, .. } = *row;
+        let wire::BucketRow { profile, versioning, quota, is_quota_of_tenant, allows_public, .. } = *row;
         let name = row.name.clone();
         Ok(BucketState {
             row: Some(wire::BucketRow {
@@ -71,6 +71,7 @@ impl MetaState {
                 versioning,
                 quota,
                 is_quota_of_tenant,
+                allows_public,
                 lock,
                 ..Default::default()
             }),
@@ -106,7 +107,7 @@ impl MetaState {
         )
     }
 
-    /// Stores the tags and the lock of a version, if they differ in its new row.
+    /// Stores the tags, the ACL and the lock of a version, if they differ in its new row.
     pub(crate) fn remember_change(
         &mut self,
         tx: &mut Tx<'_>,
@@ -116,15 +117,17 @@ impl MetaState {
         after: &wire::ObjectRow,
     ) -> Result<()> {
         let (old, new) = (before.s3.clone().unwrap_or_default(), after.s3.clone().unwrap_or_default());
-        if !self.has_ledgers() || (&old.tags, old.lock) == (&new.tags, new.lock) {
+        if !self.has_ledgers() || (&old.tags, old.lock, old.is_public) == (&new.tags, new.lock, new.is_public)
+        {
             return Ok(());
         }
         tx.tally.tags += u64::from(old.tags != new.tags);
+        tx.tally.acls += u64::from(old.is_public != new.is_public);
         tx.tally.locks += u64::from(old.lock != new.lock);
         self.remember_version(tx, bucket, key, before)
     }
 
-    /// Stores the tags and the lock of a version, and the time of its deletion if it is deleted.
+    /// Stores the tags, the ACL and the lock of a version, and the time of its deletion if it is deleted.
     pub(super) fn remember_version(
         &mut self,
         tx: &mut Tx<'_>,
@@ -132,7 +135,7 @@ impl MetaState {
         key: &[u8],
         before: &wire::ObjectRow,
     ) -> Result<()> {
-        let wire::S3Facts { tags, lock, .. } = before.s3.clone().unwrap_or_default();
+        let wire::S3Facts { tags, lock, is_public, .. } = before.s3.clone().unwrap_or_default();
         let (tenant, name) =
             self.names_of(bucket).ok_or_else(|| corrupt(format!("bucket {bucket} has no tenant")))?;
         let (subject, tenant) = (t::version_history(tenant, name, key, before.version), tenant.to_owned());
@@ -143,6 +146,7 @@ impl MetaState {
             &wire::HistoryRow {
                 tags,
                 lock,
+                is_public,
                 deleted_ms: super::past::departure_ms(before),
                 ..Default::default()
             },

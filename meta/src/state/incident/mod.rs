@@ -35,13 +35,14 @@ pub(crate) struct Tally {
     pub(crate) lost: wire::Quantity,
     settings: u64,
     tags: u64,
+    acls: u64,
     locks: u64,
 }
 
 /// The way in which a command changes a tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Effect<'a> {
-    /// It adds objects, parts or tags.
+    /// It adds objects or parts, or changes their tags or ACLs.
     Writes,
     /// It deletes or completes, or weakens a lock. It needs no further space.
     Removes,
@@ -51,6 +52,8 @@ enum Effect<'a> {
     Locks,
     /// It creates a bucket, or changes its settings.
     Configures(&'a str),
+    /// It ends the public access to a bucket.
+    Withdraws(&'a str),
     /// It deletes this bucket, or all buckets if the name is empty.
     DeletesBuckets(&'a str),
     /// It creates an access key.
@@ -77,6 +80,7 @@ fn requested_effect(action: &Action) -> Option<(&str, Effect<'_>)> {
         Action::CommitObject(wire::CommitObject { tenant, .. })
         | Action::CopyObject(wire::CopyObject { tenant, .. })
         | Action::CreateUpload(wire::CreateUpload { tenant, .. })
+        | Action::SetObjectAccess(wire::SetObjectAccess { tenant, .. })
         | Action::SetObjectTags(wire::SetObjectTags { tenant, .. }) => (tenant, Effect::Writes),
         Action::DeleteObject(wire::DeleteObject { tenant, .. })
         | Action::DeleteObjects(wire::DeleteObjects { tenant, .. })
@@ -87,6 +91,7 @@ fn requested_effect(action: &Action) -> Option<(&str, Effect<'_>)> {
             (&import.tenant, if import.is_restore { Effect::Restores } else { Effect::Writes })
         }
         Action::SetLock(set) => (&set.tenant, Effect::Locks),
+        Action::SetBucket(set) if set.is_withdrawal() => (&set.tenant, Effect::Withdraws(&set.bucket)),
         Action::CreateBucket(wire::CreateBucket { tenant, bucket, .. })
         | Action::SetBucket(wire::SetBucket { tenant, bucket, .. })
         | Action::SetBucketLock(wire::SetBucketLock { tenant, bucket, .. }) => {
@@ -126,7 +131,9 @@ impl MetaState {
         let counts_losses = effect != Effect::Restores;
         let buckets = match effect {
             Effect::DeletesBuckets("") => self.bucket_names(&tenant).map(str::to_owned).collect(),
-            Effect::Configures(bucket) | Effect::DeletesBuckets(bucket) => vec![bucket.to_owned()],
+            Effect::Configures(bucket) | Effect::Withdraws(bucket) | Effect::DeletesBuckets(bucket) => {
+                vec![bucket.to_owned()]
+            }
             _ => Vec::new(),
         };
         let is_of_tenant =
@@ -157,6 +164,17 @@ impl MetaState {
             self.count_losses(tx, &tenant, &actor, tally.lost)?;
         }
         Ok(outcome)
+    }
+
+    /// Counts the effects of a member's undelete like those of a client, since the member's account may be stolen.
+    pub(super) fn count_own_undelete(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
+        let actor = caller(tx);
+        let tally = std::mem::take(&mut tx.tally);
+        self.record_activity(tx, tenant, &actor, tally)?;
+        if tally.lost.versions > 0 {
+            self.count_losses(tx, tenant, &actor, tally.lost)?;
+        }
+        Ok(())
     }
 
     /// The tenant that an action changes.

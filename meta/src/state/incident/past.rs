@@ -12,7 +12,7 @@ use crate::state::{MetaState, Tx};
 pub(crate) enum Past {
     Absent,
     Unchanged,
-    /// The version had the tags and the lock of this row.
+    /// The version had the tags, the ACL and the lock of this row.
     Changed(Box<HistoryRow>),
 }
 
@@ -21,7 +21,7 @@ fn arrival_ms(row: &ObjectRow) -> u64 {
 }
 
 /// 0 for a version that is in its bucket.
-pub(super) fn departure_ms(row: &ObjectRow) -> u64 {
+pub(crate) fn departure_ms(row: &ObjectRow) -> u64 {
     if row.left_ms == 0 { row.deleted_ms } else { row.left_ms }
 }
 

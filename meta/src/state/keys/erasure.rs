@@ -90,6 +90,9 @@ impl MetaState {
                 invalid(format!("tenant {} has no erased key {:016x}", quoted(tenant), given.id))
             })?;
             add_wrap(&mut key, self.checked_wrap(given)?)?;
+            // The last key encrypts new objects, so a key returns behind the older ones that an earlier request has brought back.
+            let older = row.keys.iter().take_while(|other| other.created_ms < key.created_ms).count();
+            let place = if self.level() >= proto::Level::IDENTITIES { place.max(older) } else { place };
             row.keys.insert(place, TenantKey { erased_ms: 0, ..key });
         }
         Ok(TenantKeys { is_erased: false, ..row })

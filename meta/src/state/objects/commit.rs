@@ -38,6 +38,7 @@ impl MetaState {
         check_content(&commit)?;
         let bucket = self.bucket(&commit.tenant, &commit.bucket)?;
         self.check_new_lock(bucket, commit.s3.as_ref())?;
+        self.check_new_acl(tx, bucket, commit.s3.as_ref())?;
         rechecks::check_plain_bucket(tx, bucket, commit.s3.as_ref())?;
         self.check_encryption(&commit.tenant, commit.s3.as_ref())?;
         let (bucket_id, profile) = (BucketId(bucket.id), self.profiles_of(bucket));

@@ -21,6 +21,7 @@ impl MetaState {
         let from = self.bucket(&copy.tenant, &copy.from_bucket)?;
         let to = self.bucket(&copy.tenant, &copy.bucket)?;
         self.check_new_lock(to, copy.s3.as_ref())?;
+        self.check_new_acl(tx, to, copy.s3.as_ref())?;
         rechecks::check_plain_bucket(tx, to, copy.s3.as_ref())?;
         self.check_encryption(&copy.tenant, copy.s3.as_ref())?;
         let (from_bucket, bucket) = (BucketId(from.id), BucketId(to.id));

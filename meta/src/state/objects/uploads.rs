@@ -90,6 +90,7 @@ impl MetaState {
         create.s3.as_ref().map_or(Ok(()), s3_metadata::check)?;
         let bucket = self.bucket(&create.tenant, &create.bucket)?;
         self.check_new_lock(bucket, create.s3.as_ref())?;
+        self.check_new_acl(tx, bucket, create.s3.as_ref())?;
         rechecks::check_plain_bucket(tx, bucket, create.s3.as_ref())?;
         self.check_encryption(&create.tenant, create.s3.as_ref())?;
         let bucket = bucket.id;
@@ -519,6 +520,7 @@ fn with_parts(created: wire::S3Facts, made: wire::S3Facts) -> wire::S3Facts {
         headers: created.headers,
         tags: created.tags,
         lock: created.lock,
+        is_public: created.is_public,
         storage_class: created.storage_class,
         assumes_plain_bucket: false,
         ..made

@@ -102,7 +102,7 @@ impl MetaState {
         self.count_object(tx, bucket, None, Some(row.size))
     }
 
-    /// Stores new tags or a new lock of a version, and remembers the earlier ones.
+    /// Stores new tags, a new ACL or a new lock of a version, and remembers the earlier ones.
     pub(crate) fn change_version(
         &mut self,
         tx: &mut Tx<'_>,
@@ -197,6 +197,23 @@ impl MetaState {
         let mut row = before.clone();
         row.s3.get_or_insert_default().tags = tags;
         self.change_version(tx, bucket, key.as_bytes(), &before, &row)?;
+        Ok(Outcome::Done(true))
+    }
+
+    /// Sets the ACL of a version.
+    pub(crate) fn set_object_access(
+        &mut self,
+        tx: &mut Tx<'_>,
+        set: wire::SetObjectAccess,
+    ) -> Result<Outcome> {
+        let key = ObjectKey::parse(set.key)?;
+        let bucket = self.bucket(&set.tenant, &set.bucket)?;
+        let id = BucketId(bucket.id);
+        let found = find_version(&tx.view(), id, key.as_bytes(), set.version)?.filter(|row| !row.is_marker);
+        let before = found.ok_or_else(|| no_such_object(&set.bucket, &key))?;
+        let row = with_access(&before, set.is_public);
+        self.check_new_acl(tx, bucket, row.s3.as_ref())?;
+        self.change_version(tx, id, key.as_bytes(), &before, &row)?;
         Ok(Outcome::Done(true))
     }
 
@@ -366,6 +383,15 @@ pub(crate) fn numbered_version(
         Some(latest) if latest.version == version => Ok(Some(latest)),
         _ => row(kv, t::VERSIONS, &t::version_key(bucket, key, version)),
     }
+}
+
+/// The row with the ACL `public-read` or `private`.
+pub(crate) fn with_access(row: &wire::ObjectRow, is_public: bool) -> wire::ObjectRow {
+    let mut row = row.clone();
+    if is_public || row.s3.is_some() {
+        row.s3.get_or_insert_default().is_public = is_public;
+    }
+    row
 }
 
 /// The latest object, or the version or marker with this number or without a name.

@@ -11,7 +11,7 @@ use proto::{TenantId, wire};
 
 use super::events::Entry;
 use super::sessions::Visit;
-use super::{PortalResult, roster, rows, settled};
+use super::{PortalResult, buckets, roster, rows, settled};
 use crate::state::db::tables as t;
 use crate::state::error::{Result, invalid};
 use crate::state::tenants::quota::Usage;
@@ -21,9 +21,8 @@ use crate::state::{MetaState, Tx};
 const ACTS_PER_DAY: u32 = 500;
 /// The invitations of one tenant. Each new member has new counts, so this bounds the tenant's records.
 const INVITATIONS_PER_DAY: u32 = 200;
-/// The portal adds no access key or bucket to a tenant that has this many.
+/// The portal adds no access key to a tenant that has this many.
 const KEYS_MAX: usize = 200;
-const BUCKETS_MAX: usize = 1_000;
 
 impl MetaState {
     pub(crate) fn portal_act(&mut self, tx: &mut Tx<'_>, act: PortalAct) -> Result<Outcome> {
@@ -95,7 +94,19 @@ impl MetaState {
         let action = match call {
             Call::Freeze(_) => Action::Freeze(wire::Freeze { tenant, ..Default::default() }),
             Call::CreateBucket(create) => return self.create_own_bucket(tx, &tenant, create, &act.profile),
-            Call::EnableVersioning(bucket) => versioning(&tenant, bucket),
+            Call::EnableVersioning(bucket) => buckets::versioning(&tenant, bucket),
+            Call::SetBucket(set) => return self.set_own_bucket(tx, &tenant, set, act),
+            Call::DeleteBucket(bucket) => {
+                self.check_no_restore(&tenant)?;
+                Action::DeleteBucket(wire::DeleteBucket {
+                    tenant,
+                    bucket: bucket.clone(),
+                    ..Default::default()
+                })
+            }
+            Call::Undelete(asked) => {
+                return self.undelete_for_member(tx, &tenant, &asked.bucket, &act.versions);
+            }
             Call::CreateKey(_) => return self.add_own_key(tx, roster, person, act, None),
             Call::ReplaceKey(replace) => return self.add_own_key(tx, roster, person, act, Some(&replace.id)),
             Call::RemoveKey(id) => {
@@ -109,7 +120,7 @@ impl MetaState {
                     self.check_own_past(&tenant, restore.as_of_ms)?;
                 }
                 let own = restore.of(&tenant, self.level());
-                self.check_own_restore(&tenant, &own)?;
+                self.check_own_restore(&tenant, &own, restore.bytes_total)?;
                 Action::BeginRestore(wire::BeginRestore {
                     restore: Some(own),
                     versions_total: restore.versions_total,
@@ -121,39 +132,6 @@ impl MetaState {
             _ => return Err(PortalProblem::Invalid.because("the call is not a change").into()),
         };
         Ok(self.handle(tx, action).map(drop)?)
-    }
-
-    fn create_own_bucket(
-        &mut self,
-        tx: &mut Tx<'_>,
-        tenant: &str,
-        create: &wire::PortalCreateBucket,
-        profile: &str,
-    ) -> PortalResult<()> {
-        self.check_bucket_count(tenant)?;
-        let action = Action::CreateBucket(wire::CreateBucket {
-            tenant: tenant.to_owned(),
-            bucket: create.name.clone(),
-            profile: profile.to_owned(),
-            must_be_new: true,
-            with_lock: create.with_lock,
-            ..Default::default()
-        });
-        self.handle(tx, action)?;
-        if create.is_versioned {
-            // The bucket exists now, so the rest of the act must not be refused.
-            tx.lacks_room = false;
-            self.handle(tx, versioning(tenant, &create.name))?;
-        }
-        Ok(())
-    }
-
-    fn check_bucket_count(&self, tenant: &str) -> Result<(), PortalRefusal> {
-        if self.buckets_of(TenantId(self.tenant(tenant)?.id)).count() < BUCKETS_MAX {
-            return Ok(());
-        }
-        Err(PortalProblem::LimitReached
-            .because(format!("the tenant has {BUCKETS_MAX} buckets: ask an operator")))
     }
 
     pub(super) fn own_key(&self, tenant: &str, id: &str) -> Result<&wire::AccessKey, PortalRefusal> {
@@ -209,14 +187,25 @@ impl MetaState {
         Ok(())
     }
 
-    /// No limit and no quota stops a restore. So a restore in place needs a freeze, which keeps all replaced versions
-    /// until an operator has looked. A copy needs room for the present objects of its bucket.
-    fn check_own_restore(&self, tenant: &str, restore: &wire::Restore) -> Result<(), PortalRefusal> {
+    pub(super) fn check_no_restore(&self, tenant: &str) -> Result<(), PortalRefusal> {
         if self.restore_of(tenant).is_some() {
             return Err(
                 PortalProblem::RestoreRunning.because("a restore is under way: wait until it has ended")
             );
         }
+        Ok(())
+    }
+
+    /// No limit stops a restore. So a restore in place needs a freeze, which keeps all replaced versions until an operator has
+    /// looked. A copy needs room for the bytes of its preview, and fails at the quota. Below level 4, no quota stops it, so it
+    /// needs room for the present objects of its bucket.
+    fn check_own_restore(
+        &self,
+        tenant: &str,
+        restore: &wire::Restore,
+        planned_bytes: u64,
+    ) -> Result<(), PortalRefusal> {
+        self.check_no_restore(tenant)?;
         if restore.into.is_empty() {
             let sentence =
                 "a restore in place needs a frozen tenant: freeze it first, or restore into a new bucket";
@@ -228,11 +217,10 @@ impl MetaState {
         }
         self.check_bucket_count(tenant)?;
         let (row, source) = (self.tenant(tenant)?, self.bucket(tenant, &restore.bucket));
-        let copy = source.map_or(Usage::default(), |it| Usage {
-            objects: it.objects,
-            bytes: it.bytes,
-            upload_objects: 0,
-        });
+        let present =
+            source.map_or(Usage::default(), |it| Usage { objects: it.objects, ..Usage::part(it.bytes) });
+        let copy =
+            if self.level() >= proto::Level::SELF_SERVICE { Usage::object(planned_bytes) } else { present };
         let after = self.usage.get(&TenantId(row.id)).copied().unwrap_or_default().plus(copy);
         let wire::Quota { bytes, objects } = row.quota.unwrap_or_default();
         if bytes.is_some_and(|most| after.bytes > most) || objects.is_some_and(|most| after.objects > most) {
@@ -242,15 +230,6 @@ impl MetaState {
         }
         Ok(())
     }
-}
-
-fn versioning(tenant: &str, bucket: &str) -> Action {
-    Action::SetBucket(wire::SetBucket {
-        tenant: tenant.to_owned(),
-        bucket: bucket.to_owned(),
-        versioning: Some(wire::Versioning::Enabled.into()),
-        ..Default::default()
-    })
 }
 
 fn invite(
@@ -289,7 +268,19 @@ fn describe(roster: &PortalRoster, call: &Call, act: &PortalAct) -> Entry {
         }
         Call::CreateBucket(wire::PortalCreateBucket { name, .. })
         | Call::EnableVersioning(name)
+        | Call::DeleteBucket(name)
         | Call::RemoveKey(name) => (name.as_str(), String::new()),
+        Call::SetBucket(set) => (set.name.as_str(), buckets::describe(set, act)),
+        Call::Undelete(undelete) => {
+            let path = format!("{}/{}", undelete.bucket, String::from_utf8_lossy(&undelete.path));
+            let [first, last] = [act.versions.first(), act.versions.last()]
+                .map(|it| quoted(it.map_or(&[][..], |it| &it.key)));
+            return Entry::new(
+                call.name(),
+                &path,
+                format!("keys {}, first {first}, last {last}", act.versions.len()),
+            );
+        }
         Call::CreateKey(_) => (act.key.as_ref().map_or("", |key| &key.id), key),
         Call::ReplaceKey(replace) => (replace.id.as_str(), key),
         Call::Invite(asked) => match &act.invitation {

@@ -10,7 +10,7 @@ use proto::{Level, wire};
 
 use super::{roster, rows};
 use crate::state::db::tables as t;
-use crate::state::db::tx::decode;
+use crate::state::db::tx::{decode, for_each_row};
 use crate::state::protect::audit::Act;
 use crate::state::{MetaState, Tx, shortened};
 
@@ -21,6 +21,7 @@ const OUTSIDE_EVENTS_PER_DAY: u32 = 200;
 /// The longest target and detail of an event.
 const TEXT_BYTES_MAX: usize = 512;
 const EVENTS_PAGE: usize = 100;
+const REMOVALS_MAX: usize = 200;
 const ACTIVITY_ROWS: usize = 200;
 
 /// An act that is to be recorded.
@@ -123,6 +124,18 @@ fn append(tx: &mut Tx<'_>, roster: &mut PortalRoster, event: PortalEvent) -> Res
     tx.put(t::PORTAL, rows::event(&roster.tenant, number), &PortalEvent { number, time_ms, ..event });
     roster::put(tx, roster);
     Ok(())
+}
+
+/// The latest removals of people by the tenant's administrators, the newest first.
+pub(super) fn removals(kv: &dyn KvRead, tenant: &str) -> Result<Vec<PortalEvent>, StorageError> {
+    let mut removals = Vec::new();
+    for_each_row(kv, t::PORTAL, rows::events(tenant), |_, value| {
+        let event: PortalEvent = decode(t::PORTAL, value)?;
+        let is_removal = event.act == "remove-person" && event.problem.is_none() && !event.person.is_empty();
+        removals.extend((is_removal && removals.len() < REMOVALS_MAX).then_some(event));
+        Ok(())
+    })?;
+    Ok(removals)
 }
 
 /// A page of a tenant's history.

@@ -10,7 +10,7 @@ use proto::wire::{ManagePortalReply, PortalMember, PortalRoster};
 use proto::{Timestamp, wire};
 
 use super::events::Entry;
-use super::{roster, rows};
+use super::{events, roster, rows};
 use crate::state::error::{Result, invalid};
 use crate::state::{MetaState, Tx};
 
@@ -111,12 +111,15 @@ pub fn list_rosters(
     list: &wire::ListRosters,
 ) -> Result<wire::ListRostersReply> {
     let now = state.cluster_time();
-    let rosters = if list.tenant.is_empty() {
+    let mut rosters = if list.tenant.is_empty() {
         let page = rows::first(kv, &rows::rosters().after(&rows::roster(&list.after)), PAGE)?;
         page.into_iter().map(|roster| state.up_to_date(roster, now)).collect()
     } else {
         state.tenant(&list.tenant)?;
         Vec::from_iter(state.roster(kv, &list.tenant, now)?.filter(|roster| roster.tenant > list.after))
     };
+    for roster in &mut rosters {
+        roster.removals = events::removals(kv, &roster.tenant)?;
+    }
     Ok(wire::ListRostersReply { rosters })
 }

@@ -6,6 +6,8 @@
 //! | [`roster`] | the members and invitations of a tenant |
 //! | [`sessions`] | sign-in and sign-out; an ID token works once |
 //! | [`acts`] | the changes that members make |
+//! | [`buckets`] | their buckets and settings |
+//! | [`files`] | the search for lost files, and their undelete |
 //! | [`manage`] | the changes that operators make |
 //! | [`events`] | the audit records, and the history that a tenant sees |
 //! | [`usage`] | one sample of a tenant's usage for each day |
@@ -16,7 +18,9 @@
 //! and therefore the freeze, too.
 
 mod acts;
+mod buckets;
 mod events;
+mod files;
 mod manage;
 mod roster;
 mod rows;

@@ -2,7 +2,7 @@
 
 use env::{KvRead, Order};
 use proto::Timestamp;
-use proto::portal::{CLOCK_LEAD_MS_MAX, FIELD_BYTES_MAX, TICKET_MS, TOKEN_AGE_MS_MAX};
+use proto::portal::{CLOCK_LEAD_MS_MAX, FIELD_BYTES_MAX, TICKET_MS, token_age_ms_max};
 use proto::wire::{
     PortalAct, PortalMember, PortalProblem, PortalRefusal, PortalRoster, PortalSession, PortalSessionRow,
 };
@@ -15,8 +15,6 @@ use crate::state::{MetaState, Tx};
 
 /// Each member has a count of their own, so a stolen account cannot lock the others out.
 const SIGN_INS_PER_DAY: u32 = 200;
-/// This long after the issue of an ID token, the token and its ticket have both ended.
-const KEPT_MS: u64 = TOKEN_AGE_MS_MAX + CLOCK_LEAD_MS_MAX + TICKET_MS;
 
 /// A member in a valid session.
 pub(super) struct Visit {
@@ -55,7 +53,7 @@ impl MetaState {
         act: &PortalAct,
     ) -> PortalResult<()> {
         let now_ms = tx.now.as_millis();
-        session.check_new(now_ms)?;
+        session.check_new(now_ms, self.level())?;
         if tx.get(t::PORTAL, &rows::session(session))?.is_some() {
             return Err(PortalProblem::BadToken
                 .because("the ID token was used already: sign in again")
@@ -80,8 +78,10 @@ impl MetaState {
             let detail = if session.has_second_factor { "with a second factor" } else { "" };
             self.record_in_portal(tx, &mut roster, Some(&member), Entry::new("sign-in", "", detail))?;
         }
+        // This long after the issue of an ID token, the token and its ticket have both ended.
+        let kept_ms = token_age_ms_max(self.level()) + CLOCK_LEAD_MS_MAX + TICKET_MS;
         rows::drop_old(tx, &rows::sessions(), Order::Ascending, |row: PortalSessionRow| {
-            row.session.unwrap_or_default().issued_ms.saturating_add(KEPT_MS) < now_ms
+            row.session.unwrap_or_default().issued_ms.saturating_add(kept_ms) < now_ms
         })?;
         let row = PortalSessionRow {
             session: Some(session.clone()),
@@ -126,8 +126,10 @@ fn join(
     asked: &PortalMember,
     now_ms: u64,
 ) -> Result<(), PortalRefusal> {
-    let invitation =
-        roster.invitations.iter().find(|it| it.id == asked.id && asked.proof.len() <= FIELD_BYTES_MAX);
+    let invitation = roster
+        .invitations
+        .iter()
+        .find(|it| it.id == asked.id && asked.proof.len().max(asked.email.len()) <= FIELD_BYTES_MAX);
     let member = invitation.ok_or_else(PortalRefusal::bad_invitation)?.accepted_by(session.account.clone());
     if let Some(earlier) = member_of(roster, session) {
         if earlier.role() >= member.role() {
@@ -137,7 +139,12 @@ fn join(
         roster.members.retain(|it| it.id != earlier.id);
     }
     roster::remove(roster, &member.id)?;
-    roster.members.push(PortalMember { joined_ms: now_ms, proof: asked.proof.clone(), ..member });
+    roster.members.push(PortalMember {
+        joined_ms: now_ms,
+        proof: asked.proof.clone(),
+        email: asked.email.clone(),
+        ..member
+    });
     Ok(())
 }
 

@@ -1,5 +1,7 @@
 //! The answers to the queries of members. Each is made from the rows of the member's own tenant.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use env::{KvRead, StorageError};
 use proto::limits::DAY_MS;
@@ -15,10 +17,12 @@ use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, for_each_row, row};
 use crate::state::error::{Result, invalid};
 use crate::state::incident::restore::plan_restore;
-use crate::state::tenants::access_keys;
+use crate::state::tenants::quota::Usage;
+use crate::state::tenants::{access_keys, list_buckets};
 
 const BUCKETS_PAGE: usize = 1_000;
 const RESTORES_MAX: usize = 10;
+const FULL_BUCKETS_MAX: usize = 10;
 /// Members are told this long before and after an access key ends.
 const KEY_NOTICE_MS: u64 = 30 * DAY_MS;
 
@@ -70,6 +74,14 @@ fn memberships(
     Ok(people)
 }
 
+/// Whether the bucket has used up nine tenths of its own quota.
+fn is_nearly_full(bucket: &wire::BucketRow) -> bool {
+    let used = Usage::of(bucket);
+    let quota = bucket.quota.unwrap_or_default();
+    let is_near = |used: u64, limit: Option<u64>| limit.is_some_and(|limit| used >= limit - limit / 10);
+    is_near(used.bytes, quota.bytes) || is_near(used.objects, quota.objects)
+}
+
 impl MetaState {
     fn view(
         &self,
@@ -80,7 +92,22 @@ impl MetaState {
         now: Timestamp,
     ) -> PortalResult<Answer> {
         let tenant = self.tenant(&roster.tenant)?;
+        if call.level() > self.level() {
+            return Err(wire::PortalProblem::Forbidden
+                .because("this needs level 4: ask an operator to finish the upgrade")
+                .into());
+        }
         Ok(match call {
+            Call::Bucket(name) => {
+                name.parse::<proto::BucketName>()?;
+                let list = wire::ListBuckets { tenant: roster.tenant, bucket: name.clone() };
+                Answer::Bucket(list_buckets(self, kv, &list)?.buckets.pop().unwrap_or_default())
+            }
+            Call::FindFiles(find) => Answer::Files(self.find_files(kv, tenant, find)?),
+            Call::Versions(list) => Answer::Versions(self.file_versions(kv, tenant, list)?),
+            Call::PreviewUndelete(undelete) | Call::Undelete(undelete) => {
+                Answer::Restorable(self.plan_undelete(kv, tenant, undelete)?)
+            }
             Call::Overview(_) => Answer::Overview(self.overview(tenant, member, now.as_millis())),
             Call::Usage(_) | Call::ExportUsage(_) => Answer::Usage(self.usage_by_day(kv, tenant, now)?),
             Call::Buckets(list) => Answer::Buckets(self.own_buckets(kv, tenant, &list.after)?),
@@ -127,6 +154,7 @@ impl MetaState {
             };
             points.into_iter().map(point_ms).min().unwrap_or_default()
         });
+        let full = self.buckets_of(TenantId(tenant.id)).filter(|bucket| is_nearly_full(bucket));
         wire::PortalOverview {
             tenant: Some(wire::Tenant {
                 ledger: self.ledger_status(&tenant.name),
@@ -137,7 +165,18 @@ impl MetaState {
             now_ms,
             grace_ms: self.safeguards().grace_ms,
             member: Some(PortalMember { proof: Bytes::new(), ..member }),
+            level: self.level().number(),
+            // Only the leader knows the free space.
+            refuses_puts: false,
+            full_buckets: full.take(FULL_BUCKETS_MAX).map(|bucket| bucket.name.clone()).collect(),
         }
+    }
+
+    /// The name of one bucket for each profile of a tenant.
+    pub fn bucket_of_each_profile(&self, tenant: &str) -> Vec<String> {
+        let buckets = self.tenant(tenant).into_iter().flat_map(|row| self.buckets_of(TenantId(row.id)));
+        let by_profile: BTreeMap<_, _> = buckets.map(|bucket| (bucket.profile, &bucket.name)).collect();
+        by_profile.into_values().cloned().collect()
     }
 
     fn own_buckets(
@@ -145,19 +184,18 @@ impl MetaState {
         kv: &dyn KvRead,
         tenant: &wire::TenantRow,
         after: &str,
-    ) -> Result<wire::PortalBuckets, StorageError> {
+    ) -> Result<wire::PortalBuckets> {
         let (points, must_encrypt) =
             (self.vault_points(&tenant.name), self.describe_tenant(tenant).requires_encryption);
         let mut rest = self.buckets_of(TenantId(tenant.id)).filter(|bucket| bucket.name.as_str() > after);
         let mut page = wire::PortalBuckets::default();
         for bucket in rest.by_ref().take(BUCKETS_PAGE) {
-            let wire::BucketSettings { expiry, encrypts, public_access, .. } =
+            let wire::BucketSettings { expiry, encrypts, .. } =
                 row(kv, t::BUCKET_SETTINGS, &t::number_key(bucket.id))?.unwrap_or_default();
             page.buckets.push(wire::PortalBucket {
                 bucket: Some(wire::Bucket {
                     encrypts: encrypts || must_encrypt,
-                    public_access,
-                    ..self.describe_bucket(bucket)
+                    ..self.describe_publicity(kv, bucket)?
                 }),
                 expiry_rules: u32::try_from(expiry.len()).unwrap_or(u32::MAX),
                 vault_point_ms: points

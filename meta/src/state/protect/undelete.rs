@@ -15,7 +15,7 @@ use crate::state::bounds::Sharing;
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, row};
 use crate::state::error::{Result, invalid, refuse};
-use crate::state::incident::past::Past;
+use crate::state::incident::past::{Past, departure_ms};
 use crate::state::objects::ObjectEntry;
 use crate::state::objects::list::Cursor;
 use crate::state::{MetaState, Pending, Tx};
@@ -24,18 +24,38 @@ use crate::state::{MetaState, Pending, Tx};
 const CHUNK: usize = 16;
 
 /// The rows of one bucket in `versions` or in `deleted`. Both have keys of the form `base | key | 0 | not(version)`.
-struct History {
+pub(crate) struct History {
     table: Table,
     base: Bytes,
+    /// Versions that left their bucket until this time do not count.
+    since_ms: u64,
 }
 
 impl History {
-    fn of(state: &MetaState, tenant: &str, bucket: &str) -> Vec<Self> {
-        let older = state
-            .bucket(tenant, bucket)
-            .ok()
-            .map(|row| Self { table: t::VERSIONS, base: t::number_key(row.id) });
-        older.into_iter().chain([Self { table: t::DELETED, base: t::deleted_of(tenant, bucket) }]).collect()
+    /// With `since_ms`, the time at which the tenant was created, the versions of a removed tenant of its name are left out.
+    pub(crate) fn of(state: &MetaState, tenant: &str, bucket: &str, since_ms: u64) -> Vec<Self> {
+        let older = state.bucket(tenant, bucket).ok().map(|row| (t::VERSIONS, t::number_key(row.id)));
+        let tables = older.into_iter().chain([(t::DELETED, t::deleted_of(tenant, bucket))]);
+        tables.map(|(table, base)| Self { table, base, since_ms }).collect()
+    }
+
+    fn has(&self, row: &wire::ObjectRow) -> bool {
+        !(1..=self.since_ms).contains(&departure_ms(row))
+    }
+
+    /// The newest rows of a key below a version.
+    pub(crate) fn rows(
+        &self,
+        kv: &dyn KvRead,
+        object: &[u8],
+        before: u64,
+        limit: usize,
+    ) -> Result<Vec<wire::ObjectRow>, StorageError> {
+        let range = KeyRange::prefix(&[&self.base, object, &[0]].concat()).after(&self.key(object, before));
+        let rows = kv.scan(self.table, &range, Order::Ascending, limit)?.into_iter();
+        let mut rows = rows.map(|(_, value)| decode(self.table, value)).collect::<Result<Vec<_>, _>>()?;
+        rows.retain(|row| self.has(row));
+        Ok(rows)
     }
 
     fn key(&self, object: &[u8], version: u64) -> Bytes {
@@ -43,7 +63,12 @@ impl History {
     }
 
     /// The first key of an object behind `after`.
-    fn next_key(&self, kv: &dyn KvRead, prefix: &[u8], after: &[u8]) -> Result<Option<Bytes>, StorageError> {
+    pub(crate) fn next_key(
+        &self,
+        kv: &dyn KvRead,
+        prefix: &[u8],
+        after: &[u8],
+    ) -> Result<Option<Bytes>, StorageError> {
         let range = KeyRange::prefix(&[&self.base, prefix].concat()).after(&self.key(after, 0));
         let first = kv.scan(self.table, &range, Order::Ascending, 1)?.pop();
         Ok(first
@@ -60,7 +85,7 @@ impl History {
         let mut cursor = Cursor { kv, table: self.table, range, rows: Vec::new().into_iter() };
         while let Some((_, value)) = cursor.next(CHUNK)? {
             let row = decode(self.table, value)?;
-            if counts(&row)? {
+            if self.has(&row) && counts(&row)? {
                 return Ok(Some(row));
             }
         }
@@ -77,6 +102,16 @@ pub fn find_deleted(
     state: &MetaState,
     kv: &dyn KvRead,
     find: &wire::FindDeleted,
+) -> Result<wire::FindDeletedReply> {
+    find_deleted_since(state, kv, find, 0)
+}
+
+/// `since_ms` is that of [`History::of`].
+pub(crate) fn find_deleted_since(
+    state: &MetaState,
+    kv: &dyn KvRead,
+    find: &wire::FindDeleted,
+    since_ms: u64,
 ) -> Result<wire::FindDeletedReply> {
     find.tenant.parse::<TenantName>()?;
     find.bucket.parse::<BucketName>()?;
@@ -95,7 +130,7 @@ pub fn find_deleted(
         return Err(refuse(ErrorCode::WrongBucketState, sentence));
     }
     let bucket = state.bucket(&find.tenant, &find.bucket).ok().map(|row| BucketId(row.id));
-    let histories = History::of(state, &find.tenant, &find.bucket);
+    let histories = History::of(state, &find.tenant, &find.bucket, since_ms);
     let prefix = if find.is_key { [&find.prefix[..], &[0]].concat() } else { find.prefix.to_vec() };
     let mut reply = wire::FindDeletedReply { versions: Vec::new(), next_key: find.after_key.clone() };
     let mut pending = Pending::new();
@@ -171,6 +206,17 @@ pub(crate) fn copy_of(row: &wire::ObjectRow) -> wire::ObjectRow {
 impl MetaState {
     /// Quotas do not stand in the way, since the encrypted copies of a tenant's files may have used them up.
     pub(crate) fn undelete(&mut self, tx: &mut Tx<'_>, undelete: wire::Undelete) -> Result<Outcome> {
+        let restored = self.undelete_since(tx, &undelete, 0)?;
+        Ok(Outcome::Undelete(wire::UndeleteReply { restored }))
+    }
+
+    /// Returns the number of restored versions. `since_ms` is that of [`History::of`].
+    pub(crate) fn undelete_since(
+        &mut self,
+        tx: &mut Tx<'_>,
+        undelete: &wire::Undelete,
+        since_ms: u64,
+    ) -> Result<u32> {
         let keys = undelete.versions.iter().map(|version| ObjectKey::parse(version.key.clone()));
         let count = keys.collect::<Result<BTreeSet<_>, _>>()?.len();
         if count > WORK_PAGE_MAX || count != undelete.versions.len() {
@@ -181,10 +227,12 @@ impl MetaState {
         let bucket = BucketId(self.bucket(&undelete.tenant, &undelete.bucket)?.id);
         self.check_counted_bytes(&undelete.tenant, Sharing::Restore)?;
         let mut restored = 0;
-        for history in History::of(self, &undelete.tenant, &undelete.bucket) {
+        for history in History::of(self, &undelete.tenant, &undelete.bucket, since_ms) {
             for wire::Restorable { key, version, replaces, .. } in &undelete.versions {
                 let place = history.key(key, *version);
-                let old = tx.row::<wire::ObjectRow>(history.table, &place)?.filter(|row| !row.is_marker);
+                let old = tx
+                    .row::<wire::ObjectRow>(history.table, &place)?
+                    .filter(|row| !row.is_marker && history.has(row));
                 let Some(mut old) = old else { continue };
                 let found = ObjectEntry::read(tx, bucket, key)?;
                 if found.version().unwrap_or_default() != *replaces {
@@ -199,6 +247,6 @@ impl MetaState {
                 restored += 1;
             }
         }
-        Ok(Outcome::Undelete(wire::UndeleteReply { restored }))
+        Ok(restored)
     }
 }

@@ -18,7 +18,7 @@ use crate::state::db::tables as t;
 use crate::state::error::{Result, invalid};
 use crate::state::keys::copies::{has_valid_keys, tells_of_removal};
 use crate::state::objects::{expiry, s3_metadata};
-use crate::state::tenants::{access_keys, changed_rate_limit};
+use crate::state::tenants::{access_keys, changed_rate_limit, public};
 use crate::state::{MetaState, Tx};
 
 /// A checked change of one row. A version without `content` keeps the bytes of the old row.
@@ -176,27 +176,37 @@ pub(super) fn enter(tx: &mut Tx<'_>, head: &mut CopyHead, key: &Bytes, locked_un
 }
 
 /// Checks a record as the command that sets it would, so that a take-over can rely on it.
-fn check_record(of: &Collection, row: &CopyRow, knows_removals: bool) -> Result<()> {
+fn check_record(of: &Collection, row: &CopyRow, has_guards: bool) -> Result<()> {
     let key = &row.object().key;
     if of.is_audit() {
         ObjectKey::parse(key.clone())?;
         parse::<wire::AuditRecord>(row, |_| true)?;
     } else if of.is_bucket() {
-        let settings = parse::<wire::BucketRecord>(row, |_| key.is_empty())?.settings.unwrap_or_default();
+        let is_known = |it: &wire::BucketRecord| has_guards || !tells_of_publishing(it);
+        let settings = parse(row, |it| key.is_empty() && is_known(it))?.settings.unwrap_or_default();
+        public::check(&settings)?;
         s3_metadata::check_tags(&settings.tags, BUCKET_TAGS_MAX)?;
         expiry::check(&settings.expiry)?;
     } else if key.is_empty() {
         let limit = parse::<wire::TenantRecord>(row, |it| {
-            has_valid_keys(&of.tenant, it) && (knows_removals || !tells_of_removal(it))
+            has_valid_keys(&of.tenant, it) && (has_guards || !tells_of_removal(it))
         })?
         .rate_limit;
         changed_rate_limit(Default::default(), limit.unwrap_or_default())?;
     } else {
         access_keys::check(&parse(row, |it: &wire::AccessKey| {
-            it.id == *key && it.tenant == of.tenant && it.losses.is_empty()
+            let is_known = has_guards || it.level_of_rights() < proto::Level::SELF_SERVICE;
+            it.id == *key && it.tenant == of.tenant && it.losses.is_empty() && is_known
         })?)?;
     }
     Ok(())
+}
+
+/// Whether the record has a field of level 4.
+fn tells_of_publishing(record: &wire::BucketRecord) -> bool {
+    let has_newer =
+        |it: &wire::BucketSettings| it.policy.is_some() || it.website.is_some() || !it.echoes.is_empty();
+    record.allows_public || record.has_short_name || record.settings.iter().any(has_newer)
 }
 
 fn parse<M: Message + Default>(row: &CopyRow, fits: impl Fn(&M) -> bool) -> Result<M> {

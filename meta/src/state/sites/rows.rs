@@ -132,7 +132,7 @@ pub(super) fn is_open(row: &ObjectRow) -> bool {
     row.stay.unwrap_or_default().left == 0
 }
 
-/// Whether two rows differ in nothing but their tags, their locks and their placement.
+/// Whether two rows differ in nothing but their tags, their ACLs, their locks and their placement.
 pub(super) fn has_same_content(one: &ObjectRow, other: &ObjectRow) -> bool {
     describe(&Bytes::new(), one).constant() == describe(&Bytes::new(), other).constant()
 }

@@ -30,11 +30,27 @@ impl MetaState {
     /// The settings of a bucket, or the settings and access keys of a tenant, in their order.
     pub(super) fn records(&self, kv: &dyn KvRead, of: &Collection) -> Result<Vec<CopyRow>> {
         if let Ok(bucket) = self.bucket(&of.tenant, &of.bucket) {
-            let wire::BucketRow { created_ms, versioning, quota, is_quota_of_tenant, .. } = *bucket;
+            let wire::BucketRow {
+                created_ms,
+                versioning,
+                quota,
+                is_quota_of_tenant,
+                allows_public,
+                has_short_name,
+                ..
+            } = *bucket;
             let lock = bucket.lock.map(|lock| wire::BucketLock { retained_until_ms: 0, holds: 0, ..lock });
             let settings = row(kv, t::BUCKET_SETTINGS, &t::number_key(bucket.id))?;
-            let record =
-                wire::BucketRecord { created_ms, versioning, quota, is_quota_of_tenant, lock, settings };
+            let record = wire::BucketRecord {
+                created_ms,
+                versioning,
+                quota,
+                is_quota_of_tenant,
+                lock,
+                settings,
+                allows_public,
+                has_short_name,
+            };
             return Ok(vec![CopyRow::of_record("", &record)]);
         }
         let Some(tenant) = self.tenants.get(&of.tenant).filter(|_| !of.is_bucket()) else {

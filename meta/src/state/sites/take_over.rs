@@ -178,7 +178,11 @@ impl MetaState {
         if of.is_bucket() {
             let (id, record) =
                 (self.install_bucket(tx, of)?, decode::<wire::BucketRecord>(t::COPIES, record)?);
+            // The points of two tenants may be of different times, between which a short name has passed to another bucket.
+            let has_short_name = record.has_short_name && self.short_name_holder(&of.bucket).is_none();
             self.count(tx, id, |row| {
+                row.allows_public = record.allows_public;
+                row.has_short_name |= has_short_name;
                 row.set_versioning(if record.lock.is_some() {
                     Versioning::Enabled
                 } else {

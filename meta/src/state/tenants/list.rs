@@ -1,7 +1,7 @@
 //! Listings of tenants and buckets, with their settings.
 
 use env::KvRead;
-use proto::{TenantId, wire};
+use proto::{BucketId, TenantId, wire};
 
 use crate::state::MetaState;
 use crate::state::db::tables as t;
@@ -25,9 +25,13 @@ pub fn list_buckets(
         let settings = row(kv, t::BUCKET_SETTINGS, &t::number_key(bucket.id))?.unwrap_or_default();
         let mut bucket = wire::Bucket { rate_limit, ..state.describe_settings(bucket, settings) };
         bucket.encrypts |= state.requires_encryption(&list.tenant);
+        bucket.room_bytes = state.room_bytes(BucketId(bucket.id));
         return Ok(wire::ListBucketsReply { buckets: vec![bucket] });
     }
-    let buckets = state.buckets_of(tenant).map(|row| state.describe_bucket(row)).collect();
+    let describe = |row: &wire::BucketRow| {
+        if row.allows_public { state.describe_publicity(kv, row) } else { Ok(state.describe_bucket(row)) }
+    };
+    let buckets = state.buckets_of(tenant).map(describe).collect::<Result<_>>()?;
     Ok(wire::ListBucketsReply { buckets })
 }
 

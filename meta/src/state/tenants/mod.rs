@@ -3,6 +3,7 @@
 pub mod access_keys;
 pub(crate) mod identity;
 mod list;
+pub mod public;
 pub mod quota;
 pub mod shares;
 
@@ -115,18 +116,27 @@ impl MetaState {
         }
         let before: wire::BucketSettings = tx.row(t::BUCKET_SETTINGS, &key)?.unwrap_or_default();
         let bytes_before = before.encoded_len();
-        let sets_lists = tags.is_some() || rules.is_some() || cors.is_some();
-        let no_access = wire::PublicAccess::default();
+        let sets_lists = tags.is_some() || rules.is_some() || cors.is_some() || set.policy.is_some();
+        let sets_policy = public::changed(None, set.policy.clone()).is_some();
         let settings = wire::BucketSettings {
             tags: tags.unwrap_or(before.tags),
             expiry: rules.unwrap_or(before.expiry),
             cors: cors.unwrap_or(before.cors),
             encrypts: set.encrypts.unwrap_or(before.encrypts),
-            public_access: set
-                .public_access
-                .map_or(before.public_access, |access| Some(access).filter(|access| *access != no_access)),
+            public_access: public::changed(before.public_access, set.public_access),
             is_owner_enforced: set.is_owner_enforced.unwrap_or(before.is_owner_enforced),
+            policy: public::changed(before.policy, set.policy).filter(|_| set.allows_public != Some(false)),
+            website: public::changed(before.website, set.website),
+            echoes: public::changed_echoes(before.echoes, set.echoes),
         };
+        public::check(&settings)?;
+        let allows_public = set.allows_public.unwrap_or(self.bucket(&set.tenant, &set.bucket)?.allows_public);
+        if sets_policy {
+            let (name, public_access) = (set.bucket.clone(), settings.public_access);
+            wire::Bucket { name, allows_public, public_access, ..Default::default() }.check_policy()?;
+        }
+        let takes_short_name =
+            set.allows_public == Some(true) && self.short_name_holder(&set.bucket).is_none();
         if sets_lists {
             self.check_settings_bytes(
                 self.bucket(&set.tenant, &set.bucket)?,
@@ -158,6 +168,8 @@ impl MetaState {
             quota::set(&mut row.quota, quota);
             row.is_quota_of_tenant = by_tenant && row.quota.is_some();
         }
+        row.allows_public = allows_public;
+        row.has_short_name |= takes_short_name;
         tx.put(t::BUCKETS, key, row);
         self.put_settings(tx, id, &settings)?;
         Ok(Outcome::Done(true))
@@ -251,6 +263,8 @@ impl MetaState {
             upload_bytes: row.upload_bytes,
             lock: self.lock_settings(row),
             quota: row.quota,
+            allows_public: row.allows_public,
+            has_short_name: row.has_short_name,
             ..Default::default()
         }
     }
@@ -261,8 +275,17 @@ impl MetaState {
         row: &wire::BucketRow,
         settings: wire::BucketSettings,
     ) -> wire::Bucket {
-        let wire::BucketSettings { tags, expiry, mut cors, encrypts, public_access, is_owner_enforced } =
-            settings;
+        let wire::BucketSettings {
+            tags,
+            expiry,
+            mut cors,
+            encrypts,
+            public_access,
+            is_owner_enforced,
+            policy,
+            website,
+            echoes,
+        } = settings;
         // Empty rules allow nothing, and below level 4 no limit counts them.
         cors.retain(|rule| rule.encoded_len() > 0);
         wire::Bucket {
@@ -272,6 +295,9 @@ impl MetaState {
             encrypts,
             public_access,
             is_owner_enforced,
+            policy,
+            website,
+            echoes,
             ..self.describe_bucket(row)
         }
     }

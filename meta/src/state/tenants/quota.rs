@@ -137,6 +137,11 @@ impl MetaState {
         of_bucket.into_iter().chain(of_tenant)
     }
 
+    /// The further bytes that the quotas allow in a bucket. `None` without a quota on bytes.
+    pub(crate) fn room_bytes(&self, bucket: BucketId) -> Option<u64> {
+        self.quotas(bucket).filter_map(|(_, used, quota)| Some(quota.bytes?.saturating_sub(used.bytes))).min()
+    }
+
     /// Refuses a commit that takes the bucket or its tenant over a quota. The commit adds `comes` and frees `goes`. A commit that
     /// adds no more than it frees is never refused.
     pub(crate) fn check_quota(

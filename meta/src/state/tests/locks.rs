@@ -151,6 +151,7 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             CompleteUpload => aimed!(CompleteUpload, key: upload_key, upload: upload, parts: [message!(NamedPart, number: 1_u32)]),
             AbortUpload => aimed!(AbortUpload, key: upload_key, upload: upload),
             SetObjectTags => aimed!(SetObjectTags, key: key, version: version, tags: wire::Tags::default()),
+            SetObjectAccess => aimed!(SetObjectAccess, key: key, version: version),
             SetBucketLock => aimed!(SetBucketLock, default_retention: default),
             Undelete => self.cluster.undeletion(self.pick(&[0, START_MS])),
             CreateBucket => aimed!(CreateBucket, profile: "rs-2-1", with_lock: true),

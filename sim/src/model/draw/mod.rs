@@ -58,6 +58,7 @@ const KINDS: &[Kind] = &[
     (7, Subject::Objects, false, tenants::set_bucket),
     (3, Subject::Locks, false, tenants::set_bucket_lock),
     (2, Subject::Objects, false, tenants::create_or_delete_bucket),
+    (4, Subject::Objects, true, tenants::publish),
     (3, Subject::Limits, true, operators::set_tenant),
     (1, Subject::Objects, true, operators::delete_all),
     (5, Subject::Limits, true, operators::access_key),

@@ -41,11 +41,18 @@ pub(crate) fn command(draw: &Draw<'_>, replica: &Replica) -> Action {
         return action!(PortalAct { command_id, session, request, joins, tenants: vec![tenant] });
     };
     let form_id = draw.draws.below(30);
+    let target = Target { tenant: tenant.clone(), bucket: bucket.clone(), ..draw.target() };
+    let versions = match operators::undelete(draw, target) {
+        wire::request::Call::Undelete(undelete) => undelete.versions,
+        _ => Vec::new(),
+    };
     action!(PortalAct {
         command_id,
         session: row.session,
         request: message!(PortalRequest { tenant: &tenant, form_id, call: act(draw, bucket) }),
         profile: PROFILE,
+        versions,
+        policy: draw.maybe(50, || message!(BucketPolicy { read_prefixes: vec![bytes::Bytes::new()] })),
         invitation: invitation(draw, &tenant),
         key: operators::new_key(draw, draw.key_id(), tenant),
     })
@@ -58,7 +65,10 @@ fn sessions(replica: &Replica) -> Vec<wire::PortalSessionRow> {
 }
 
 fn act(draw: &Draw<'_>, bucket: String) -> Call {
-    match draw.draws.below(16) {
+    match draw.draws.below(22) {
+        16..18 => Call::Undelete(message!(PortalUndelete { bucket })),
+        18 => Call::DeleteBucket(bucket),
+        19.. => Call::SetBucket(settings(draw, bucket)),
         0 => Call::SignOut(Default::default()),
         1 => Call::Freeze(Default::default()),
         2 => Call::ExportUsage(Default::default()),
@@ -80,6 +90,27 @@ fn act(draw: &Draw<'_>, bucket: String) -> Call {
             into: draw.one_of(&["", "", "copy-1", draw.one_of(draw.focus.buckets)]),
             versions_total: draw.draws.below(9),
         })),
+    }
+}
+
+fn settings(draw: &Draw<'_>, name: String) -> wire::PortalSetBucket {
+    let new = || {
+        message!(PortalNewBucket {
+            is_versioned: true,
+            with_lock: draw.chance(60),
+            lock_days: draw.one_of(&[0_u32, 1, 500])
+        })
+    };
+    let publishing = || wire::PortalPublishing {
+        is_allowed: draw.chance(70),
+        publication: draw.maybe(60, Default::default),
+    };
+    wire::PortalSetBucket {
+        name,
+        new: draw.maybe(40, new),
+        keep_days: draw.maybe(40, || draw.one_of(&[0, 1, 90])),
+        cors: draw.maybe(20, || message!(PortalCors { origins: vec!["*".to_owned()] })),
+        publishing: draw.maybe(40, publishing),
     }
 }
 

@@ -80,6 +80,39 @@ pub(super) fn set_tags(
     call!(SetObjectTags { tenant, bucket, key, version, command_id, tags: tags(draw) })
 }
 
+/// Changes the permission to publish, a policy, a block or an ACL.
+pub(super) fn publish(draw: &Draw<'_>, target: Target) -> Call {
+    let is_allowed = draw.row(&target).allows_public;
+    let Target { tenant, bucket, key, version, command_id, .. } = target;
+    if is_allowed && draw.chance(50) || draw.chance(10) {
+        return call!(SetObjectAccess {
+            tenant,
+            bucket,
+            key,
+            version,
+            command_id,
+            is_public: draw.chance(60)
+        });
+    }
+    let prefixes = || Vec::from_iter(draw.maybe(70, || Bytes::from(draw.one_of(&["", "a/"]))));
+    call!(SetBucket {
+        tenant,
+        bucket,
+        command_id,
+        allows_public: draw.maybe(if is_allowed { 20 } else { 80 }, || draw.chance(75)),
+        policy: draw
+            .maybe(50, || message!(BucketPolicy { read_prefixes: prefixes(), list_prefixes: prefixes() })),
+        website: draw.maybe(15, || message!(Website { index: draw.one_of(&["", "index.html"]) })),
+        public_access: draw.maybe(20, || message!(PublicAccess {
+            blocks_lists: draw.chance(30),
+            blocks_policies: draw.chance(30)
+        })),
+        echoes: std::collections::BTreeMap::from_iter(
+            draw.maybe(15, || ("region".to_owned(), draw.one_of(&["", "GRA"]).to_owned()))
+        ),
+    })
+}
+
 pub(super) fn set_lock(draw: &Draw<'_>, target: Target) -> Call {
     let retention =
         draw.maybe(65, || if draw.chance(15) { Default::default() } else { retention(draw, &target) });
@@ -234,7 +267,14 @@ pub(super) fn facts(draw: &Draw<'_>, target: &Target) -> Option<wire::S3Facts> {
     let lock = draw.maybe(if draw.row(target).lock.is_some() { 50 } else { 4 }, || lock(draw, target));
     draw.maybe(80, || {
         let encryption = super::keys::encryption(draw, &target.tenant);
-        message!(S3Facts { lock, encryption, tags: tags(draw).tags, assumes_plain_bucket: draw.chance(15) })
+        let is_public = draw.chance(if draw.row(target).allows_public { 40 } else { 1 });
+        message!(S3Facts {
+            lock,
+            encryption,
+            is_public,
+            tags: tags(draw).tags,
+            assumes_plain_bucket: draw.chance(15)
+        })
     })
 }
 

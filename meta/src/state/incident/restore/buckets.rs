@@ -26,6 +26,9 @@ impl MetaState {
             Some(mut row) => {
                 if let Some(bucket) = &mut row.bucket {
                     bucket.profile = self.restored_profile(tenant, bucket)?;
+                    // A restore withdraws public access, but never allows it. No policy may wait for a later permission.
+                    bucket.allows_public &= self.bucket(tenant, name).is_ok_and(|now| now.allows_public);
+                    row.settings.iter_mut().filter(|_| !bucket.allows_public).for_each(|it| it.policy = None);
                 }
                 Ok(BucketState { row: row.bucket, settings: row.settings })
             }
@@ -212,6 +215,7 @@ impl MetaState {
                 row.lock = wanted_row.lock.map(|lock| wire::BucketLock { retained_until_ms, holds, ..lock });
                 (row.versioning, row.quota) = (wanted_row.versioning, wanted_row.quota);
                 row.is_quota_of_tenant = wanted_row.is_quota_of_tenant;
+                row.allows_public = wanted_row.allows_public;
             })?;
             self.put_settings(tx, BucketId(id), &wanted.settings.unwrap_or_default())?;
         } else {
@@ -257,6 +261,7 @@ fn restored(then: &BucketState, now: &BucketState, unlocks: bool) -> (BucketStat
         versioning: if lock.is_some() { Versioning::Enabled } else { closest(earlier, present) }.into(),
         quota: limited.quota,
         is_quota_of_tenant: limited.is_quota_of_tenant,
+        allows_public: earlier.allows_public,
         lock,
         ..present.clone()
     };

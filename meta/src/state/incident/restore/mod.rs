@@ -43,6 +43,8 @@ struct Step<'a> {
     changes: Vec<wire::BucketChange>,
     /// The step runs on a copy of the state.
     is_plan: bool,
+    /// The step makes copies for a member of the portal, and fails at the quota.
+    keeps_quota: bool,
 }
 
 impl MetaState {
@@ -188,6 +190,7 @@ impl MetaState {
             return Ok(Outcome::Done(true));
         };
         let mut step = Step::new(&restore, task.created_ms, task.restored.take());
+        step.keeps_quota = task.member.is_some() && !restore.into.is_empty();
         let ending = match self
             .check_restorable(&restore.tenant)
             .and_then(|()| self.check_still_past(tx, &restore))
@@ -278,7 +281,7 @@ impl<'a> Step<'a> {
     fn new(restore: &'a wire::Restore, began_ms: u64, progress: Option<wire::RestoreProgress>) -> Self {
         let mut progress = progress.unwrap_or_default();
         let counts = progress.counts.take().unwrap_or_default();
-        Self { restore, began_ms, progress, counts, changes: Vec::new(), is_plan: false }
+        Self { restore, began_ms, progress, counts, changes: Vec::new(), is_plan: false, keeps_quota: false }
     }
 
     fn into_progress(self) -> wire::RestoreProgress {

@@ -21,9 +21,10 @@ use crate::state::error::Result;
 use crate::state::incident::past::Past;
 use crate::state::objects::delete::EXTENTS_PER_COMMAND;
 use crate::state::objects::list::Cursor;
-use crate::state::objects::versions::{Versions, find_version, newest_older, rewrite_version};
+use crate::state::objects::versions::{Versions, find_version, newest_older, rewrite_version, with_access};
 use crate::state::objects::{ObjectEntry, extent_id};
 use crate::state::protect::undelete::copy_of;
+use crate::state::tenants::quota::Usage;
 use crate::state::{MetaState, Tx};
 
 /// Newer keys that are named.
@@ -78,7 +79,7 @@ impl MetaState {
         Ok(count)
     }
 
-    /// The version with the tags and the lock that it had at the time of the restore; `None` if it did not exist then.
+    /// The version with the tags, the ACL and the lock that it had at the time of the restore; `None` if it did not exist then.
     fn version_then(
         &self,
         tx: &Tx<'_>,
@@ -92,7 +93,9 @@ impl MetaState {
         Ok(match self.version_at(tx, row, subject.as_deref(), *as_of_ms)? {
             Past::Absent => None,
             Past::Unchanged => Some(row.clone()),
-            Past::Changed(earlier) => Some(with(row, Some(earlier.tags), earlier.lock)),
+            Past::Changed(earlier) => {
+                Some(with(&with_access(row, earlier.is_public), Some(earlier.tags), earlier.lock))
+            }
         })
     }
 
@@ -196,7 +199,7 @@ impl MetaState {
         Ok(true)
     }
 
-    /// Puts back a version that existed at the time of the restore, with the tags and the lock that it had.
+    /// Puts back a version that existed at the time of the restore, with the tags, the ACL and the lock that it had.
     fn restore_version(
         &mut self,
         tx: &mut Tx<'_>,
@@ -297,8 +300,10 @@ impl MetaState {
         };
         let then = earlier.s3.clone().unwrap_or_default();
         let lock = self.restored_lock(then.lock, row.lock(), step.restore.unlocks);
-        let restored = with(&row, Some(then.tags), lock);
-        raise(&mut step.counts.tags, with(&restored, None, None) != with(&row, None, None));
+        let now = row.s3.clone().unwrap_or_default();
+        raise(&mut step.counts.tags, then.tags != now.tags);
+        raise(&mut step.counts.acls, then.is_public != now.is_public);
+        let restored = with(&with_access(&row, then.is_public), Some(then.tags), lock);
         raise(&mut step.counts.locks, restored.lock() != row.lock());
         raise(&mut step.counts.unlocked, lock != self.restored_lock(then.lock, row.lock(), false));
         raise(&mut step.counts.locks_kept, lock != then.lock);
@@ -347,6 +352,9 @@ impl MetaState {
     ) -> Result<()> {
         let (tenant, name, key) = (&step.restore.tenant, &step.progress.bucket, &found.key);
         let target = self.bucket_for(tx, step, false)?;
+        if step.keeps_quota {
+            self.check_quota(target, Usage::object(earlier.size), || Ok(Usage::default()))?;
+        }
         let (version, modified_ms) = (tx.version.0, tx.now.as_millis());
         let mut copy = wire::ObjectRow { version, modified_ms, extents: Vec::new(), ..copy_of(earlier) };
         let source = self.bucket(tenant, name).ok().map(|row| BucketId(row.id));

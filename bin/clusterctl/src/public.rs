@@ -1,0 +1,82 @@
+//! `clusterctl bucket public`: the permission to publish a bucket.
+
+use anyhow::ensure;
+use proto::public::SEPARATOR;
+use proto::{BucketName, wire};
+use serde_json::{Value, json};
+
+use crate::Session;
+use crate::incident::labelled;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Name of the bucket.
+    name: BucketName,
+    /// Let the tenant's access keys publish by policy and by ACL. Objects that already have public-read become public.
+    #[arg(long)]
+    allow: bool,
+    /// End all public access at once, and remove the policy.
+    #[arg(long, conflicts_with = "allow")]
+    withdraw: bool,
+}
+
+/// Changes the permission if that is asked for, and prints the public part of the bucket.
+pub(crate) async fn run(
+    session: &Session,
+    Arguments { name, allow, withdraw }: &Arguments,
+) -> anyhow::Result<()> {
+    let tenant = session.tenant().await?;
+    let bucket = tenant.bucket(name.clone());
+    let mut settings = bucket.settings().await?;
+    if (*allow || *withdraw) && settings.allows_public != *allow {
+        bucket.set(wire::SetBucket { allows_public: Some(*allow), ..Default::default() }).await?;
+        settings = bucket.settings().await?;
+        // A server of an earlier release drops the field.
+        ensure!(
+            settings.allows_public == *allow,
+            "the setting has not changed: see `clusterctl upgrade status`"
+        );
+    }
+    let mut names = Vec::new();
+    if !settings.exposure().is_none() {
+        names.push(format!("{}{SEPARATOR}{name}", tenant.name()));
+        names.extend((settings.has_short_name || settings.is_open_at_gateway).then(|| name.to_string()));
+    }
+    session.format.print(
+        &json!({ "bucket": name.as_str(), "public": to_json(&settings), "public_names": names }),
+        || {
+            let permission =
+                if settings.allows_public { "allowed" } else { "not allowed; --allow allows it" };
+            let lines = [
+                Some(labelled("publish", permission)),
+                Some(labelled("public", &settings.exposure().to_string())),
+                (!names.is_empty()).then(|| labelled("names", &names.join(", "))),
+                settings
+                    .is_open_at_gateway
+                    .then(|| labelled("gateway", "the setting `public` of a gateway names the bucket")),
+            ];
+            Vec::from_iter(lines.into_iter().flatten()).join("\n")
+        },
+    );
+    ensure!(
+        !withdraw || settings.exposure().is_none(),
+        "the bucket is still public: remove it from the setting `public` of each gateway, and restart them"
+    );
+    Ok(())
+}
+
+pub(crate) fn to_json(bucket: &wire::Bucket) -> Value {
+    let exposure = bucket.exposure();
+    let texts =
+        |prefixes: &[bytes::Bytes]| Value::from_iter(prefixes.iter().map(|it| String::from_utf8_lossy(it)));
+    json!({
+        "allowed": bucket.allows_public, "read_prefixes": texts(&exposure.read_prefixes),
+        "list_prefixes": texts(&exposure.list_prefixes), "by_acl": exposure.by_acl, "by_gateway": bucket.is_open_at_gateway,
+    })
+}
+
+/// The line of a plan for a bucket of which something is public.
+pub(crate) fn warning(place: &str, bucket: &wire::Bucket) -> Option<String> {
+    let exposure = bucket.exposure();
+    (!exposure.is_none()).then(|| format!("in bucket {place}, this will be public: {exposure}"))
+}
