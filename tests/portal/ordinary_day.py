@@ -100,10 +100,12 @@ class OrdinaryDay(unittest.TestCase):
         program, reader = self.program(), Visitor()
         for name in ["open data/index.html", "secret"]:
             program.put_object(Bucket="media", Key=name, Body="page")
-        self.person.post("buckets/public", name="media", public="everyone", folder="/open data", lists="yes", index="yes").expect(303)
+        self.person.post("buckets/public", name="media", public="everyone").expect(400, "Confirm that")
+        self.person.post("buckets/public", name="media", public="everyone", confirms="yes", folder="/open data", lists="yes", index="yes").expect(303)
         self.person.post("buckets/cors", name="media", origins="Carte.example.org/").expect(303)
-        self.person.post("buckets/cors", name="media", origins="https://example.org/page").expect(400, "without a path")
-        address = self.person.get("buckets/settings?name=media").expect(text="The files in open data/").fields["address"]
+        mistake = self.person.post("buckets/cors", name="media", origins="https://example.org/page").expect(400, "without a path")
+        self.assertRegex(mistake.body, 'name="lists" value="yes" checked')
+        address = self.person.get("buckets/settings?name=media").expect(text="Public now").fields["address"]
         self.assertEqual(address, f"{S3}/{self.tenant}_media/")
         self.person.get("buckets").expect(text="Public")
         self.person.get("files/folder?bucket=media").expect(text="may become public")
@@ -111,7 +113,7 @@ class OrdinaryDay(unittest.TestCase):
         self.assertEqual(page.headers["Access-Control-Allow-Origin"], "https://carte.example.org")
         reader.send("GET", f"{address}secret").expect(403)
         self.person.post("emergency/freeze").expect(303)
-        self.person.post("buckets/public", name="media", public="everyone").expect(409, "during a freeze")
+        self.person.post("buckets/public", name="media", public="everyone", confirms="yes").expect(409, "during a freeze")
         self.person.post("buckets/public", name="media", public="nobody").expect(303)
         reader.send("GET", f"{address}open%20data/").expect(403)
 
@@ -124,7 +126,7 @@ class OrdinaryDay(unittest.TestCase):
         self.person.get("").expect(text="No alarm")
         site().run(*"cadoled dev --dir cluster kill rack-1".split())
         try:
-            eventually("the overview has an alarm", lambda: "New files are refused" in self.person.get("").text, 120)
+            eventually("the overview has an alarm", lambda: "New files are refused" in self.person.get("").text)
         finally:
             site().run(*"cadoled dev --dir cluster start rack-1".split())
         eventually("the alarm ends", lambda: "No alarm" in self.person.get("").text)

@@ -86,7 +86,7 @@ class SignIn(unittest.TestCase):
         request, _ = visitor.authorize(visitor.get(link).link("invitation="))
         cancelled = visitor.get(f"/callback?state={request['state']}&error=access_denied").expect(401)
         visitor.accept(cancelled.link("/invitation?code=")).expect(text="Dominique Member")
-        self.member.get("people").expect(text=f"{visitor.account}@example.org")
+        self.member.get("people").expect(text=visitor.account)
 
     def test_two_tabs_and_the_back_button_lose_nothing(self):
         form = self.member.get("emergency/freeze").fields

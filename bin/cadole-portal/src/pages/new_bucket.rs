@@ -17,13 +17,13 @@ pub(super) fn form(page: &Page<'_>) -> Outcome {
     let mut protections = Vec::from(l.pick(
         [
             ("plain", "Standard", "Deleted and replaced files can be restored during the recovery period. Suits restic and Nextcloud."),
-            ("versions", "With versioning", "Older versions stay, and count for your quota. Suits rclone and Grist."),
+            ("versions", "With versioning", "Older versions stay, and count for your quota. Suits rclone."),
             ("retention", "With versioning, and each new file locked", "No program can destroy a file for the time that you choose. This cannot be switched off."),
             ("lock", "With versioning, and locks by the program", "Veeam and Kopia make files undeletable until a date of their own. This cannot be switched off."),
         ],
         [
             ("plain", "Standard", "Les fichiers supprimés ou remplacés restent restaurables pendant le délai de récupération. Convient à restic et à Nextcloud."),
-            ("versions", "Avec versionnage", "Les anciennes versions sont conservées et comptent dans votre quota. Convient à rclone et à Grist."),
+            ("versions", "Avec versionnage", "Les anciennes versions sont conservées et comptent dans votre quota. Convient à rclone."),
             ("retention", "Avec versionnage, et chaque nouveau fichier verrouillé", "Aucun logiciel ne peut détruire un fichier pendant la durée choisie. Ce choix est définitif."),
             ("lock", "Avec versionnage, et verrouillage par le logiciel", "Veeam et Kopia rendent les fichiers ineffaçables jusqu’à la date de leur choix. Ce choix est définitif."),
         ],

@@ -22,8 +22,8 @@ struct Person {
     role: PortalRole,
     invited_by: String,
     presence: Markup,
-    /// The address of the account that has accepted the invitation, if it is known.
-    email: String,
+    /// The account that has accepted the invitation: its address if the ID token had one, or else its subject.
+    account: String,
     is_member: bool,
 }
 
@@ -163,7 +163,7 @@ async fn read(page: &Page<'_>) -> Result<Vec<Person>, Failure> {
         id: member.id,
         name: member.name,
         invited_by: member.invited_by,
-        email: member.email,
+        account: if member.email.is_empty() { member.account.unwrap_or_default().subject } else { member.email },
         is_member: true,
     });
     let invited = invitations.into_iter().map(|invitation| Person {
@@ -175,7 +175,7 @@ async fn read(page: &Page<'_>) -> Result<Vec<Person>, Failure> {
         id: invitation.id,
         name: invitation.name,
         invited_by: invitation.invited_by,
-        email: String::new(),
+        account: String::new(),
         is_member: false,
     });
     Ok(members.chain(invited).collect())
@@ -186,7 +186,7 @@ fn row(page: &Page<'_>, person: Person) -> [Markup; 5] {
     let title = html! {
         (name(&person.name))
         @if person.id == page.member.id { " " (badge(Tone::Neutral, l.pick("You", "Vous"))) }
-        @if !person.email.is_empty() { small { (name(&person.email)) } }
+        @if person.is_member { small { (l.pick("Account: ", "Compte : ")) (name(&person.account)) } }
     };
     let actions = html! {
         @if page.administers() { (action(&page.url_with("people/remove", "id", &person.id), l.pick("Remove", "Retirer"), &person.name)) }

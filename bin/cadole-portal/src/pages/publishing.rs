@@ -77,6 +77,8 @@ pub(super) fn fields(page: &Page<'_>, bucket: &Bucket) -> Markup {
             (folder.hint(l.pick("For example open-data. If this is empty, all files are public.", "Par exemple donnees-ouvertes. Sans dossier, tous les fichiers sont publics.")).input("text", &prefix))
             (lists.hint(l.pick("QGIS needs it for folders of open data.", "QGIS en a besoin pour les dossiers de données ouvertes.")).checkbox(!policy.list_prefixes.is_empty()))
             (index.hint(l.pick("The address of a folder shows its index.html.", "L’adresse d’un dossier affiche son index.html.")).checkbox(bucket.website.is_some()))
+            (page.field("confirms", l.pick("I have checked that these files may be public (required)", "J’ai vérifié que ces fichiers peuvent être publics (obligatoire)"))
+                .hint(l.pick("Copies that others have made cannot be withdrawn.", "Les copies faites par d’autres ne pourront pas être retirées.")).checkbox(false))
         }
     }
 }
@@ -105,6 +107,13 @@ pub(super) async fn set(page: &Page<'_>) -> Outcome {
     let publication = match page.entry("public") {
         "nobody" => None,
         "programs" => Some(PortalPublication::default()),
+        "everyone" if !page.visit.fields.has("confirms") => {
+            return Err(page.mistake(
+                "confirms",
+                "Confirm that these files may be public.",
+                "Confirmez que ces fichiers peuvent être publics.",
+            ));
+        }
         "everyone" => {
             let folder = page.entry("folder").replace('\\', "/");
             let folder = folder.trim_matches('/');

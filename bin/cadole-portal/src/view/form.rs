@@ -55,11 +55,14 @@ impl<'a> Field<'a> {
         })
     }
 
-    /// A box that sends `yes`. The default counts until the form comes back with a mistake.
+    /// A box that sends `yes`. A hidden field tells an unchecked box from one of another form on the page.
     pub(crate) fn checkbox(&self, default: bool) -> Markup {
-        let is_checked = if self.entries.has("form") { self.entries.has(self.name) } else { default };
+        let marker = format!("{}-shown", self.name);
+        let is_checked = if self.entries.has(&marker) { self.entries.has(self.name) } else { default };
         html! {
             div.field {
+                input type="hidden" name=(marker) value="yes";
+                @if let Some(mistake) = self.mistake { p.mistake { (mistake) } }
                 label.choice for=(self.name) {
                     input id=(self.name) type="checkbox" name=(self.name) value="yes" checked[is_checked];
                     span { (self.label) " " small { (self.hint) } }

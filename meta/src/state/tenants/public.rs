@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use env::KvRead;
 use proto::limits::KEY_BYTES_MAX;
+use proto::prost::Message;
 use proto::public::{POLICY_BYTES_MAX, PREFIXES_BYTES_MAX, PREFIXES_MAX};
 use proto::wire::command::Action;
 use proto::{InvalidInput, TenantId, wire};
 
 use crate::state::db::tables as t;
 use crate::state::db::tx::row;
-use crate::state::error::Result;
+use crate::state::error::{Result, corrupt};
 use crate::state::{MetaState, Tx};
 
 /// The options that a bucket keeps for clients to read back, and the length of a name or a value.
@@ -79,8 +80,9 @@ impl MetaState {
         kv: &dyn KvRead,
         bucket: &wire::BucketRow,
     ) -> Result<wire::Bucket> {
-        let wire::BucketPublicity { public_access, is_owner_enforced, policy } =
-            row(kv, t::BUCKET_SETTINGS, &t::number_key(bucket.id))?.unwrap_or_default();
+        let settings = kv.get(t::BUCKET_SETTINGS, &t::number_key(bucket.id))?.unwrap_or_default();
+        let wire::BucketPublicity { public_access, is_owner_enforced, policy } = Message::decode(settings)
+            .map_err(|error| corrupt("a row of bucket_settings does not parse").because(error))?;
         let policy = policy.map(|policy| wire::BucketPolicy { text: String::new(), ..policy });
         Ok(wire::Bucket { public_access, is_owner_enforced, policy, ..self.describe_bucket(bucket) })
     }

@@ -29,6 +29,7 @@ impl MetaState {
                     // A restore withdraws public access, but never allows it. No policy may wait for a later permission.
                     bucket.allows_public &= self.bucket(tenant, name).is_ok_and(|now| now.allows_public);
                     row.settings.iter_mut().filter(|_| !bucket.allows_public).for_each(|it| it.policy = None);
+                    row.settings.take_if(|it| *it == wire::BucketSettings::default());
                 }
                 Ok(BucketState { row: row.bucket, settings: row.settings })
             }
