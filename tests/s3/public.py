@@ -42,6 +42,7 @@ class Public(Case):
         self.assertEqual(self.s3.get_bucket_policy(Bucket=self.bucket)["Policy"], policy(self.bucket, "open/", True))
         self.assertTrue(self.s3.get_bucket_policy_status(Bucket=self.bucket)["PolicyStatus"]["IsPublic"])
         self.assertRegex(operator("bucket", "ls"), f'{self.bucket}.*objects under "open/", listing under "open/"')
+        self.assertRegex(operator("usage", "--buckets"), f"public in .*/{self.bucket}: objects under")
         expected = {"/open/k": 200, "/open/x": 404, "/secret": 403, "/x": 403, "?prefix=open/": 200, "?list-type=2": 403, "?location": 200}
         closed = ["?versions&prefix=open/", "?uploads", "?policy", "/open/k?acl", "/open/k?tagging", "/open/k?versionId=null"]
         self.assertEqual({path: self.anonymous(path).status for path in [*expected, *closed]}, {**expected, **dict.fromkeys(closed, 403)})

@@ -175,6 +175,8 @@ struct Usage {
     deleted: Deleted,
     /// Absent for a bucket, and if the leader has an older version.
     metadata: Option<wire::MetadataShare>,
+    /// The public part of a bucket, if it has one.
+    public: Option<String>,
 }
 
 impl Usage {
@@ -182,6 +184,7 @@ impl Usage {
         Self {
             deleted: Deleted::of(&tenant),
             metadata: tenant.metadata,
+            public: None,
             tenant: tenant.name,
             bucket: None,
             objects: tenant.objects,
@@ -195,6 +198,7 @@ impl Usage {
 
     fn of_bucket(tenant: &TenantName, bucket: wire::Bucket) -> Self {
         Self {
+            public: Some(bucket.exposure()).filter(|it| !it.is_none()).map(|it| it.to_string()),
             tenant: tenant.to_string(),
             bucket: Some(bucket.name),
             objects: bucket.objects,
@@ -240,7 +244,7 @@ impl Usage {
             "upload_bytes": self.upload_bytes, "total_objects": total_objects, "total_bytes": total_bytes,
             "quota_objects": self.quota.objects, "quota_bytes": self.quota.bytes, "percent": self.percent(),
             "metadata_bytes": self.metadata.map(|share| share.bytes),
-            "metadata_bytes_max": self.metadata.and_then(|share| share.bytes_max),
+            "metadata_bytes_max": self.metadata.and_then(|share| share.bytes_max), "public": self.public,
         }))
     }
 
@@ -355,6 +359,9 @@ fn to_text(all: &[Usage], with_bucket: bool) -> String {
     let numbers: Vec<usize> = (names..header.len()).collect();
     let mut text = table(&header, &numbers, all.iter().map(|usage| usage.row(with_bucket)).collect());
     for usage in all {
+        if let Some((bucket, public)) = usage.bucket.as_ref().zip(usage.public.as_ref()) {
+            text.push_str(&format!("\npublic in {}/{bucket}: {public}", usage.tenant));
+        }
         if usage.metadata.is_some_and(|share| share.bytes_max.is_some_and(|max| share.bytes >= max)) {
             let tenant = &usage.tenant;
             text.push_str(&format!("\ntenant {tenant} has no room for more metadata: run clusterctl health"));
@@ -395,6 +402,7 @@ mod tests {
             quota,
             deleted: Deleted::default(),
             metadata: None,
+            public: None,
         };
         assert_eq!(usage.csv(), "dijon,'2026-01,2,300,1,200,100,3,600,4,1000,,,,,");
         assert_eq!(usage.percent(), Some(75));

@@ -140,6 +140,9 @@ fn signed_command(draw: &Draw<'_>, target: Target) -> Change {
         Call::AddAccessKey(add) => Change::AddAccessKey(add.key.unwrap_or_default()),
         Call::BeginRestore(begin) => Change::Restore(begin.restore.unwrap_or_default()),
         Call::DeleteTenant(delete) => Change::DeleteTenant(delete),
+        Call::BeginTask(begin) if begin.kind() == wire::TaskKind::DeleteTenant => {
+            Change::DeleteTenant(message!(DeleteTenant { tenant: target.tenant }))
+        }
         Call::BeginTask(_) if draw.chance(50) => {
             Change::DeleteBucket(message!(DeleteBucket { tenant: target.tenant, bucket: target.bucket }))
         }
