@@ -91,7 +91,7 @@ impl<E: Env> RequestContext<E> {
     pub fn check_bucket_acl(&self, bucket: &str, acl: &Acl) -> Result<(), Error> {
         if acl.is_public(self.caller.tenant.as_str())? && !self.is_open_here(bucket) {
             return Err(unsupported(
-                "a bucket cannot have a public ACL: use a bucket policy, or ACLs for its objects",
+                "a bucket cannot have a public ACL: use a bucket policy, or ACLs for its objects; for rclone, set no_check_bucket",
             ));
         }
         Ok(())

@@ -36,6 +36,9 @@ pub fn parse(bucket: &str, text: &str) -> Result<BucketPolicy> {
     let text = text.trim_start_matches('\u{feff}');
     let document: Value = serde_json::from_str(text)
         .map_err(|error| malformed(format!("the policy is not JSON in UTF-8: {error}")))?;
+    if members_in_text(text) != members(&document) {
+        return Err(malformed("an object of the policy has one name twice: remove one of them"));
+    }
     let document = object("policy", &document, &["Version", "Id", "Statement"])?;
     if document.get("Version").is_some_and(|version| !VERSIONS.iter().any(|known| version == known)) {
         return Err(malformed(format!("the Version of a policy must be {}", VERSIONS[0])));
@@ -49,6 +52,20 @@ pub fn parse(bucket: &str, text: &str) -> Result<BucketPolicy> {
         prefixes.dedup_by(|later, kept| later.starts_with(kept));
     }
     Ok(policy)
+}
+
+/// The members of all objects in valid JSON: each has a colon outside the strings. A parser keeps only the last of one name.
+fn members_in_text(text: &str) -> usize {
+    let plain = text.replace(r"\\", "").replace(r#"\""#, "");
+    plain.split('"').step_by(2).map(|outside| outside.matches(':').count()).sum()
+}
+
+fn members(value: &Value) -> usize {
+    match value {
+        Value::Object(object) => object.len() + object.values().map(members).sum::<usize>(),
+        Value::Array(values) => values.iter().map(members).sum(),
+        _ => 0,
+    }
 }
 
 /// The policy that lets everyone read the objects with a prefix, and perhaps list them.
@@ -148,6 +165,13 @@ fn listed_prefixes(condition: &Value) -> Result<Vec<Bytes>> {
         return Err(malformed("a condition must have only one of StringEquals and StringLike"));
     };
     let prefix = |text: &str| {
+        if text.is_empty() {
+            return Err(unsupported(
+                "prefix",
+                text,
+                "it would list all keys; remove it, or the whole condition",
+            ));
+        }
         let start = text.strip_suffix('*').filter(|_| operator == "StringLike").unwrap_or(text);
         literal(start).ok_or_else(|| unsupported("prefix", text, "use one * at the end, with StringLike"))
     };
@@ -303,6 +327,7 @@ mod tests {
             (json!({ "Condition": { "IpAddress": { "aws:SourceIp": "192.0.2.0/24" } } }), "IpAddress"),
             (json!({ "Condition": { "StringLike": { "aws:Referer": "a" } } }), "aws:Referer"),
             (json!({ "Condition": { "StringLike": { "s3:prefix": "a" } } }), "does not apply"),
+            (json!({ "Condition": { "StringEquals": { "s3:prefix": ["", "a/"] } } }), "would list all keys"),
         ] {
             let error = exposure(&changes).unwrap_err();
             assert!(
@@ -311,6 +336,8 @@ mod tests {
             );
         }
         let text = of_prefix("web", "a/", true).unwrap().text;
+        assert!(parse("web", &text.replace(r#""Effect""#, r#""Effect":"Deny","Effect""#)).is_err());
+        assert!(of_prefix("web", r#"a:\":\"#, true).is_ok());
         assert!((0..text.len()).all(|end| parse("web", &text[..end]).is_err()));
         assert!(parse("web", &"[".repeat(POLICY_BYTES_MAX)).is_err());
     }

@@ -79,7 +79,10 @@ impl PublicBucket {
 
 /// The refusal of everything that is not public. It does not tell whether the bucket or the object exists.
 pub fn unsigned() -> Error {
-    Error::new(Code::AccessDenied, "the request is not signed: sign it with an access key")
+    Error::new(
+        Code::AccessDenied,
+        "this is not public, and the request is not signed with an access key of the bucket's tenant",
+    )
 }
 
 /// The latest query for a name, with the number that it drew when it began.

@@ -21,7 +21,11 @@ def audit(tenant):
 
 def holdings(chief):
     people = chief.does(people={})
-    return [chief.does(**{name: {}}) for name in ["buckets", "keys", "restores"]], [it.id for it in people.members + people.invitations]
+    buckets, keys, restores = (chief.does(**{name: {}}) for name in ["buckets", "keys", "restores"])
+    for key in keys.keys:
+        # Gateways report the use of a key some time later.
+        key.last_use = None
+    return buckets, keys, restores, [it.id for it in people.members + people.invitations]
 
 
 def restore(chief, **arguments):

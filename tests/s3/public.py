@@ -99,6 +99,7 @@ class Public(Case):
         self.assertEqual([exchange("GET", f"/{name}{self.bucket}/k").body.decode() for name in ["", f"{first}_", f"{second}_"]], [first, first, second])
         self.assertEqual([send("GET", f"/{first}_{self.bucket}/{key}", key=second_key).status for key in ["k", "own"]], [200, 403])
         self.assertEqual([send(method, f"/{first}_{self.bucket}/k", key=second_key).status for method in ["PUT", "DELETE"]], [403, 403])
+        self.assertEqual([send("PUT", f"/{tenant}_new", key=second_key).status for tenant in [first, second]], [400, 400])
         self.assert_status(send("GET", f"/{second}_{self.bucket}/own", key=second_key), 200)
         self.assertIn(f"call it {first}_{self.bucket}".encode(), self.assert_status(send("GET", f"/{self.bucket}/k"), 404).body)
 

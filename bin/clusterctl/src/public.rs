@@ -51,6 +51,9 @@ pub(crate) async fn run(
                 Some(labelled("publish", permission)),
                 Some(labelled("public", &settings.exposure().to_string())),
                 (!names.is_empty()).then(|| labelled("names", &names.join(", "))),
+                (names.len() == 1).then(|| {
+                    labelled("warning", &format!("the short name {name} is that of another tenant's bucket"))
+                }),
                 settings
                     .is_open_at_gateway
                     .then(|| labelled("gateway", "the setting `public` of a gateway names the bucket")),

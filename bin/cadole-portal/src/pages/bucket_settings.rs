@@ -62,7 +62,7 @@ fn keeping(page: &Page<'_>, bucket: &Bucket) -> Markup {
     let size = l.bytes(bucket.older_bytes);
     html! {
         p { (tr!(l, "They take {size} now. A locked version stays until its lock ends.", "Elles occupent actuellement {size}. Une version verrouillée reste jusqu’à la fin de son verrou.")) }
-        @if bucket.lock.is_some() {
+        @if bucket.lock.is_some() && bucket.default_retention().is_none() {
             p { strong { (l.pick("Leave this empty for Veeam, which deletes its versions itself.", "Laissez ce champ vide pour Veeam, qui supprime lui-même ses versions.")) } }
         }
         (keep_field(page, &days.unwrap_or_default()))
@@ -139,8 +139,8 @@ pub(super) async fn deletion_form(page: &Page<'_>) -> Outcome {
         ]))
         @if !is_empty {
             p { (l.pick(
-                "Only an empty bucket can be deleted here. Empty it with your program, or ask support.",
-                "Seul un compartiment vide peut être supprimé ici. Videz-le avec votre logiciel, ou contactez l’assistance.",
+                "Only an empty bucket can be deleted here. Delete its files with your program, and let the older versions expire: the bucket’s settings can shorten their time to one day. Or ask support.",
+                "Seul un compartiment vide peut être supprimé ici. Supprimez ses fichiers avec votre logiciel, puis laissez expirer les anciennes versions : les réglages du compartiment peuvent ramener leur durée à un jour. Sinon, contactez l’assistance.",
             )) }
         }
     };

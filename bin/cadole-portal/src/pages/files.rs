@@ -84,7 +84,8 @@ async fn find(page: &Page<'_>) -> Result<PortalFiles, Failure> {
     };
     let mut all = PortalFiles { files: Vec::new(), next: Some(after) };
     for _ in 0..PAGES_MAX {
-        let call = Call::FindFiles(PortalFindFiles { words: page.entry("q").to_owned(), after: all.next });
+        let call =
+            Call::FindFiles(PortalFindFiles { words: page.entry("q").replace('*', " "), after: all.next });
         let Answer::Files(found) = page.read(call).await? else { return Err(unexpected()) };
         all.files.extend(found.files);
         all.next = found.next;
@@ -117,7 +118,7 @@ fn row(page: &Page<'_>, file: &PortalFile) -> [Markup; 3] {
         a.action href=(url(page, "files/versions", &file.bucket, &file.key)) { (name(&String::from_utf8_lossy(&file.key[folder.len()..]))) }
     };
     let state = html! {
-        @if file.exists { (badge(Tone::Neutral, l.pick("Overwritten", "Écrasé"))) } @else { (badge(Tone::Warning, l.pick("Deleted", "Supprimé"))) }
+        @if file.exists { (badge(Tone::Neutral, l.pick("Overwritten or restored", "Écrasé ou restauré"))) } @else { (badge(Tone::Warning, l.pick("Deleted", "Supprimé"))) }
         small { (page.time(file.changed_ms)) }
     };
     let restore = action(

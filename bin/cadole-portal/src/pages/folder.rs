@@ -9,7 +9,7 @@ use proto::wire::{FindDeletedReply, PortalUndelete, Restorable};
 use super::{Page, buckets, files, publishing, restore};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
-use crate::view::elements::{facts, name, table};
+use crate::view::elements::{Tone, facts, name, notice, table};
 use crate::view::{form, tr};
 use crate::web::fields::link;
 use crate::web::response::Outcome;
@@ -73,6 +73,12 @@ pub(super) async fn preview(page: &Page<'_>) -> Outcome {
             }
         }
         (publishing::warning(l, &bucket))
+        @if restore::moment(page).is_ok_and(|time_ms| time_ms.saturating_add(page.overview.grace_ms) < page.overview.now_ms) {
+            (notice(Tone::Warning, l.pick("Files may be missing", "Des fichiers peuvent manquer"), l.pick(
+                "This moment lies before the recovery period. Only a bucket with versioning keeps files for longer.",
+                "Ce moment précède le délai de récupération. Seul un compartiment avec versionnage conserve les fichiers plus longtemps.",
+            )))
+        }
         @if let Some(found) = &found { (plan(page, found, path.len())) }
         a href=(page.url("files")) { (l.pick("Back to the search", "Retour à la recherche")) }
     };

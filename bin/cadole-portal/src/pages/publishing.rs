@@ -73,8 +73,14 @@ pub(super) fn fields(page: &Page<'_>, bucket: &Bucket) -> Markup {
             "Saving replaces the public rules that a program has set.",
             "L’enregistrement remplace les règles de publication créées par un logiciel.",
         )).choices_with(present, &choices))
+        @if !bucket.allows_public && bucket.objects > 0 {
+            p { (l.pick(
+                "If this bucket was public before, the files that programs have marked as public become public again, in any folder. After an attack, publish from a new bucket.",
+                "Si ce compartiment a déjà été public, les fichiers marqués comme publics par un logiciel le redeviendront, quel que soit leur dossier. Après une attaque, publiez depuis un nouveau compartiment.",
+            )) }
+        }
         div.for-everyone {
-            (folder.hint(l.pick("For example open-data. If this is empty, all files are public.", "Par exemple donnees-ouvertes. Sans dossier, tous les fichiers sont publics.")).input("text", &prefix))
+            (folder.hint(l.pick("For example open-data, without the name of the bucket. Capital letters count. If this is empty, all files are public.", "Par exemple donnees-ouvertes, sans le nom du compartiment. Les majuscules comptent. Sans dossier, tous les fichiers sont publics.")).input("text", &prefix))
             (lists.hint(l.pick("QGIS needs it for folders of open data.", "QGIS en a besoin pour les dossiers de données ouvertes.")).checkbox(!policy.list_prefixes.is_empty()))
             (index.hint(l.pick("The address of a folder shows its index.html.", "L’adresse d’un dossier affiche son index.html.")).checkbox(bucket.website.is_some()))
             (page.field("confirms", l.pick("I have checked that these files may be public (required)", "J’ai vérifié que ces fichiers peuvent être publics (obligatoire)"))
@@ -92,13 +98,13 @@ fn state(page: &Page<'_>, bucket: &Bucket) -> Markup {
             p { (l.pick("Nothing is public now.", "Rien n’est public actuellement.")) }
         } @else {
             (notice(Tone::Warning, l.pick("Public now", "Actuellement public"), exposure(l, bucket)))
-            (copyable("address", l.pick("Public address", "Adresse publique"), &address))
+            (copyable("address", l.pick("Public address, before the path of a file", "Adresse publique, à faire suivre du chemin d’un fichier"), &address))
         }
         @if bucket.is_open_at_gateway {
             p { (l.pick("Support has opened this bucket. Only support can close it.", "L’assistance a ouvert ce compartiment. Elle seule peut le refermer.")) }
         }
         @if bucket.public_access.is_some() {
-            p { (l.pick("A program has set a block of public access, which comes first.", "Un logiciel a posé un blocage de l’accès public, qui prévaut.")) }
+            p { (l.pick("A program has set a block of public access, which comes first. Ask support to remove it.", "Un logiciel a posé un blocage de l’accès public, qui prévaut. Demandez à l’assistance de le retirer.")) }
         }
     }
 }

@@ -218,6 +218,10 @@ impl Service {
         // The query may have added headers.
         record.note_route(route, &head);
         route.check_headers(&head)?;
+        if route.creates_bucket() {
+            // A name with a tenant only refers to a bucket that exists.
+            s3::access::bucket_name(&head.bucket)?;
+        }
         let name = PublicName::parse(&head.bucket).ok();
         let Some(caller) = caller.filter(|caller| name.iter().all(|name| name.is_of(caller))) else {
             return Box::pin(self.serve_public(head, route, exchange, record)).await;

@@ -203,6 +203,10 @@ impl Route {
         self.parameters == READING
     }
 
+    pub(super) fn creates_bucket(&self) -> bool {
+        self.name == "CreateBucket"
+    }
+
     /// Whether the call only shows that a bucket exists.
     pub(super) fn describes_bucket(&self) -> bool {
         ["HeadBucket", "GetBucketLocation"].contains(&self.name)
