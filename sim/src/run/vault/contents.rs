@@ -87,6 +87,8 @@ pub(super) fn own(kv: &impl KvRead) -> Contents {
             versioning: *versioning,
             quota: *quota,
             is_quota_of_tenant: bucket.is_quota_of_tenant,
+            allows_public: bucket.allows_public,
+            has_short_name: bucket.has_short_name,
             lock: bucket.lock.map(|lock| wire::BucketLock { retained_until_ms: 0, holds: 0, ..lock }),
             settings: rows::<wire::BucketSettings>(kv, t::BUCKET_SETTINGS, &range).pop().map(|(_, row)| row),
         });
