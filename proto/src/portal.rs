@@ -299,6 +299,11 @@ impl PortalRefusal {
             .because("the invitation is unknown, expired or used already: ask for a new one")
     }
 
+    /// The refusal of a call that the cluster's level lacks.
+    pub fn needs_upgrade() -> Self {
+        PortalProblem::Forbidden.because("this needs level 4: ask an operator to finish the upgrade")
+    }
+
     /// The refusal of an access key's id. It does not say whether another tenant has the key.
     pub fn no_such_key() -> Self {
         PortalProblem::NotFound.because("the tenant has no such access key")

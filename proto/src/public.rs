@@ -34,6 +34,11 @@ impl Exposure {
         *self == Self::default()
     }
 
+    /// Whether a prefix is public, for reads or for listings.
+    pub fn has_prefixes(&self) -> bool {
+        !self.read_prefixes.is_empty() || !self.list_prefixes.is_empty()
+    }
+
     /// Whether the object with this key is public, whatever its ACL is.
     pub fn covers(&self, key: &[u8]) -> bool {
         self.read_prefixes.iter().any(|prefix| key.starts_with(prefix))
@@ -78,10 +83,21 @@ impl Bucket {
         let policy = self.policy.as_ref().filter(|_| self.allows_public && !block.is_restricted);
         let mut exposure = policy.map(BucketPolicy::exposure).unwrap_or_default();
         exposure.by_acl = self.allows_public && !block.ignores_lists && !self.is_owner_enforced;
-        if self.is_open_at_gateway && !block.ignores_lists && !block.is_restricted {
+        if self.is_opened_by_operator() {
             exposure.read_prefixes = vec![Bytes::new()];
         }
         exposure
+    }
+
+    /// Whether any part of the bucket is public.
+    pub fn is_public(&self) -> bool {
+        !self.exposure().is_none()
+    }
+
+    /// Whether a gateway's setting `public` opens all objects, and no public access block overrides it.
+    pub fn is_opened_by_operator(&self) -> bool {
+        let block = self.public_access.unwrap_or_default();
+        self.is_open_at_gateway && !block.ignores_lists && !block.is_restricted
     }
 
     /// Checks that an object may get the ACL `public-read`.

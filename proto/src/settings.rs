@@ -1,6 +1,6 @@
 //! The settings of a bucket that a recovery brings back or meets. The plans of `clusterctl` and of the portal both ask here.
 
-use crate::wire::{Bucket, BucketChange, BucketRecord, DefaultRetention, ExpiryRule, LockMode};
+use crate::wire::{Bucket, BucketChange, BucketRecord, DefaultRetention, ExpiryRule, LockMode, Restore};
 
 /// A setting that a restore puts back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,10 +81,11 @@ impl BucketChange {
         differences.into_iter().filter_map(|(setting, differs)| differs.then_some(setting)).collect()
     }
 
-    /// The bucket with the settings that it has after the restore.
-    pub fn outcome(&self, keeps_settings: bool) -> Option<&Bucket> {
-        let [first, second] = if keeps_settings { [&self.now, &self.then] } else { [&self.then, &self.now] };
-        first.as_ref().or(second.as_ref())
+    /// The bucket with the settings that it has after the restore. `present` is the bucket as a listing shows it.
+    pub fn outcome(&self, restore: &Restore, present: &Bucket) -> Bucket {
+        // The restore of a prefix changes no setting.
+        let then = self.then.as_ref().filter(|_| restore.prefix.is_empty());
+        Bucket { is_open_at_gateway: present.is_open_at_gateway, ..then.unwrap_or(present).clone() }
     }
 
     /// The deleting rules that the bucket had then, and has now. They count from the old times of the restored versions.

@@ -131,6 +131,14 @@ impl CopyRow {
     }
 }
 
+impl S3Facts {
+    /// Removes the tags, the ACL and the lock, which commands can change.
+    #[must_use]
+    pub fn into_constant(self) -> Self {
+        Self { tags: Default::default(), lock: None, is_public: false, ..self }
+    }
+}
+
 impl Object {
     /// The name of the user metadata in which a salvaged object has the id of its original put.
     pub const SALVAGE_MARK: &str = "cadole-salvaged";
@@ -146,13 +154,7 @@ impl Object {
     /// The version without its tags, its ACL and its lock. No command changes the rest.
     #[must_use]
     pub fn constant(&self) -> Self {
-        let facts = S3Facts {
-            tags: Default::default(),
-            lock: None,
-            is_public: false,
-            ..self.s3.clone().unwrap_or_default()
-        };
-        Self { s3: Some(facts), ..self.clone() }
+        Self { s3: Some(self.s3.clone().unwrap_or_default().into_constant()), ..self.clone() }
     }
 }
 

@@ -6,7 +6,7 @@ use proto::wire::{Bucket, Right};
 use crate::access::RequestContext;
 use crate::error::{Code, Error};
 use crate::get::{GetRequest, Head, missing};
-use crate::policy::{is_opened_by_operator, opened_by_operator};
+use crate::policy::opened_by_operator;
 
 /// The access control list that a request asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -118,7 +118,7 @@ impl<E: Env> RequestContext<E> {
         let head = self.describe(bucket, request).await?;
         let settings = self.head_bucket(bucket).await?;
         if !wants_public && is_covered(&settings, request, &head) {
-            return Err(if is_opened_by_operator(&settings) {
+            return Err(if settings.is_opened_by_operator() {
                 opened_by_operator(Code::AccessControlListNotSupported)
             } else {
                 unsupported("the bucket's policy keeps this object public: narrow or remove the policy first")

@@ -56,7 +56,8 @@ impl<E: Env> Gateway<E> {
         tenant: &TenantName,
         name: &BucketName,
     ) -> Result<Arc<Bucket>, Error> {
-        let (id, now) = ((tenant.clone(), name.clone()), self.env().clock().now());
+        let id = (tenant.clone(), name.clone());
+        let now = self.env().clock().now();
         if let Some((since, known)) = self.bucket_cache().lock().get(&id)
             && now.since(*since) < CACHE_TTL
         {

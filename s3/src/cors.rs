@@ -48,14 +48,12 @@ impl<E: Env> Gateway<E> {
             let rules = async { Ok(self.cluster().cors_rules(name.bucket.as_str()).await?) };
             return self.look_up(rules).await.unwrap_or_default();
         }
-        let signer = match key {
-            Some(key) => self.signer(key).await.map(|signer| Some(signer.caller.clone())),
-            None => Ok(None),
-        };
-        let caller = match signer.map(|signer| signer.filter(|signer| name.is_of(signer))) {
-            Ok(Some(signer)) => Ok(signer),
-            Ok(None) => self.anonymous_caller(bucket).await,
-            Err(error) => Err(error),
+        let caller = match key {
+            Some(key) => match self.signer(key).await {
+                Ok(signer) if !name.is_of(&signer.caller) => self.anonymous_caller(bucket).await,
+                signer => signer.map(|signer| signer.caller.clone()),
+            },
+            None => self.anonymous_caller(bucket).await,
         };
         let Ok(caller) = caller else { return Vec::new() };
         if let Some(public) = caller.public.as_ref().filter(|public| public.settings.allows_public) {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use env::Env;
-use proto::public::{Exposure, POLICY_BYTES_MAX};
+use proto::public::POLICY_BYTES_MAX;
 use proto::text::quoted;
 use proto::wire::{Bucket, BucketPolicy, Right, SetBucket, Website};
 use serde_json::{Map, Value, json};
@@ -19,9 +19,9 @@ fn malformed(text: impl Into<String>) -> Error {
     Error::new(Code::MalformedPolicy, text)
 }
 
-fn unsupported(what: &str, name: &str, remedy: &str) -> Error {
+fn unsupported(part: &str, name: &str, remedy: &str) -> Error {
     let name: String = name.chars().take(200).collect();
-    malformed(format!("the {what} {} is not supported: {remedy}", quoted(name)))
+    malformed(format!("the {part} {} is not supported: {remedy}", quoted(name)))
 }
 
 /// Parses the policy of a bucket.
@@ -178,10 +178,10 @@ fn listed_prefixes(condition: &Value) -> Result<Vec<Bytes>> {
     texts(object("condition", keys, &["s3:prefix"])?, "s3:prefix")?.into_iter().map(prefix).collect()
 }
 
-fn object<'a>(what: &str, value: &'a Value, known: &[&str]) -> Result<&'a Map<String, Value>> {
-    let object = value.as_object().ok_or_else(|| malformed(format!("a {what} must be a JSON object")))?;
+fn object<'a>(part: &str, value: &'a Value, known: &[&str]) -> Result<&'a Map<String, Value>> {
+    let object = value.as_object().ok_or_else(|| malformed(format!("a {part} must be a JSON object")))?;
     match object.keys().find(|name| !known.contains(&name.as_str())) {
-        Some(name) => Err(unsupported("element", name, &format!("a {what} can have {}", known.join(", ")))),
+        Some(name) => Err(unsupported("element", name, &format!("a {part} can have {}", known.join(", ")))),
         None => Ok(object),
     }
 }
@@ -195,11 +195,6 @@ fn one_or_more<'a>(object: &'a Map<String, Value>, name: &str) -> Result<&'a [Va
 fn texts<'a>(object: &'a Map<String, Value>, name: &str) -> Result<Vec<&'a str>> {
     let texts: Option<_> = one_or_more(object, name)?.iter().map(Value::as_str).collect();
     texts.ok_or_else(|| malformed(format!("{name} must be a string or a list of strings")))
-}
-
-/// Whether a gateway's setting `public` opens all objects of the bucket.
-pub fn is_opened_by_operator(bucket: &Bucket) -> bool {
-    Bucket { allows_public: false, ..bucket.clone() }.exposure() != Exposure::default()
 }
 
 /// The refusal of a request that would restrict a bucket, and would have no effect.
@@ -220,7 +215,7 @@ impl<E: Env> RequestContext<E> {
         let bucket = self.head_bucket(name).await?;
         match &bucket.policy {
             Some(policy) => Ok(policy.text.clone()),
-            None if is_opened_by_operator(&bucket) => Ok(of_prefix(name, "", false)?.text),
+            None if bucket.is_opened_by_operator() => Ok(of_prefix(name, "", false)?.text),
             None => Err(Error::new(Code::NoSuchBucketPolicy, "the bucket has no policy")),
         }
     }
@@ -239,7 +234,7 @@ impl<E: Env> RequestContext<E> {
                 policy
             }
             None if bucket.policy.is_some() => BucketPolicy::default(),
-            None if is_opened_by_operator(&bucket) => return Err(opened_by_operator(Code::AccessDenied)),
+            None if bucket.is_opened_by_operator() => return Err(opened_by_operator(Code::AccessDenied)),
             None => return Ok(()),
         };
         self.change_bucket(bucket_name(name)?, SetBucket { policy: Some(policy), ..Default::default() }).await

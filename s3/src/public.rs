@@ -207,12 +207,11 @@ impl<E: Env> RequestContext<E> {
     ) -> Result<Head, Error> {
         let Some(public) = &self.caller.public else { return found };
         let key = request.key.as_bytes();
-        let has_acl = found.as_ref().is_ok_and(|head| head.object.facts.is_public);
-        let is_outage = found.as_ref().is_err_and(|error| error.code.status() >= 500);
-        let shows = |exposure: &Exposure| exposure.covers(key) || exposure.by_acl && has_acl;
-        if is_outage {
+        if found.as_ref().is_err_and(|error| error.code.status() >= 500) {
             return found;
         }
+        let has_acl = found.as_ref().is_ok_and(|head| head.object.facts.is_public);
+        let shows = |exposure: &Exposure| exposure.covers(key) || exposure.by_acl && has_acl;
         // A page may have been replaced for a reason, and ids of versions are easy to guess.
         if request.version != 0 || !shows(&public.exposure) || !shows(&self.exposure_now(public).await?) {
             return Err(unsigned());

@@ -115,7 +115,7 @@ pub(crate) async fn set_bucket_profile(
 pub(crate) async fn list_buckets(session: &Session) -> anyhow::Result<()> {
     let buckets = session.tenant().await?.buckets().await?;
     session.format.print(&buckets.iter().map(bucket_json).collect::<Value>(), || {
-        let has_public = buckets.iter().any(|b| !b.exposure().is_none());
+        let has_public = buckets.iter().any(wire::Bucket::is_public);
         let row = |b: &wire::Bucket| {
             let cells =
                 [b.name.clone(), b.profile.clone(), b.objects.to_string(), size(b.bytes), time(b.created_ms)];

@@ -150,7 +150,8 @@ async fn revoke(session: &Session, Revoke { of, since, dry_run, yes }: Revoke) -
         format!("this ends the sessions of {scope}, and removes:\n{}", to_text(&rosters, "nothing"));
     let mut earlier = Vec::new();
     for (tenant, it) in rosters.iter().flat_map(|of| of.removals.iter().map(|it| (&of.tenant, it))) {
-        let (person, by) = (quoted(&it.target), quoted(&it.person));
+        let person = quoted(&it.target);
+        let by = quoted(&it.person);
         plan += &format!(
             "\nin {tenant}, {by} removed {person} at {}: only a new invitation undoes that",
             time(it.time_ms)

@@ -38,34 +38,39 @@ pub(crate) async fn run(
         );
     }
     let mut names = Vec::new();
-    if !settings.exposure().is_none() {
+    if settings.is_public() {
         names.push(format!("{}{SEPARATOR}{name}", tenant.name()));
-        names.extend((settings.has_short_name || settings.is_open_at_gateway).then(|| name.to_string()));
+        names.extend(has_short_name(&settings).then(|| name.to_string()));
     }
-    session.format.print(
-        &json!({ "bucket": name.as_str(), "public": to_json(&settings), "public_names": names }),
-        || {
-            let permission =
-                if settings.allows_public { "allowed" } else { "not allowed; --allow allows it" };
-            let lines = [
-                Some(labelled("publish", permission)),
-                Some(labelled("public", &settings.exposure().to_string())),
-                (!names.is_empty()).then(|| labelled("names", &names.join(", "))),
-                (names.len() == 1).then(|| {
-                    labelled("warning", &format!("the short name {name} is that of another tenant's bucket"))
-                }),
-                settings
-                    .is_open_at_gateway
-                    .then(|| labelled("gateway", "the setting `public` of a gateway names the bucket")),
-            ];
-            Vec::from_iter(lines.into_iter().flatten()).join("\n")
-        },
-    );
+    let value = json!({ "bucket": name.as_str(), "public": to_json(&settings), "public_names": names });
+    session.format.print(&value, || to_text(&settings, &names));
     ensure!(
-        !withdraw || settings.exposure().is_none(),
+        !withdraw || !settings.is_public(),
         "the bucket is still public: remove it from the setting `public` of each gateway, and restart them"
     );
     Ok(())
+}
+
+fn has_short_name(bucket: &wire::Bucket) -> bool {
+    bucket.has_short_name || bucket.is_open_at_gateway
+}
+
+fn to_text(bucket: &wire::Bucket, names: &[String]) -> String {
+    let permission = if bucket.allows_public { "allowed" } else { "not allowed; --allow allows it" };
+    let mut lines = vec![labelled("publish", permission), labelled("public", &bucket.exposure().to_string())];
+    if bucket.is_public() {
+        lines.push(labelled("names", &names.join(", ")));
+        if !has_short_name(bucket) {
+            lines.push(labelled(
+                "warning",
+                &format!("the short name {} is that of another tenant's bucket", bucket.name),
+            ));
+        }
+    }
+    if bucket.is_open_at_gateway {
+        lines.push(labelled("gateway", "the setting `public` of a gateway names the bucket"));
+    }
+    lines.join("\n")
 }
 
 pub(crate) fn to_json(bucket: &wire::Bucket) -> Value {
@@ -80,6 +85,5 @@ pub(crate) fn to_json(bucket: &wire::Bucket) -> Value {
 
 /// The line of a plan for a bucket of which something is public.
 pub(crate) fn warning(place: &str, bucket: &wire::Bucket) -> Option<String> {
-    let exposure = bucket.exposure();
-    (!exposure.is_none()).then(|| format!("in bucket {place}, this will be public: {exposure}"))
+    bucket.is_public().then(|| format!("in bucket {place}, this will be public: {}", bucket.exposure()))
 }

@@ -198,7 +198,7 @@ impl Usage {
 
     fn of_bucket(tenant: &TenantName, bucket: wire::Bucket) -> Self {
         Self {
-            public: Some(bucket.exposure()).filter(|it| !it.is_none()).map(|it| it.to_string()),
+            public: bucket.is_public().then(|| bucket.exposure().to_string()),
             tenant: tenant.to_string(),
             bucket: Some(bucket.name),
             objects: bucket.objects,

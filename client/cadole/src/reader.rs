@@ -16,7 +16,8 @@ use crate::get::Object;
 /// Reads one version of an object like a file: see [`Bucket::reader`].
 ///
 /// All bytes belong to the version that [`info`](Self::info) describes. If that version is gone, a read fails. Its
-/// [`io::Error`] then has an [`Error::Get`] with [`GetError::Changed`] inside. After any error, the next read tries again at the same position.
+/// [`io::Error`] then has an [`Error::Get`] with [`GetError::Changed`] inside. After any error, the next read tries again at
+/// the same position.
 ///
 /// A read after a far seek asks the cluster again, and fetches three stripes ahead. For a few scattered bytes,
 /// [`Get::range`](crate::Get::range) is cheaper. A read that is dropped loses no bytes. Dropping the reader stops its reads.

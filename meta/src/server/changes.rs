@@ -11,6 +11,7 @@ use proto::{ErrorCode, Failure, Identity, Level, Serial, wire};
 
 use super::service::{LeaderState, ServerState};
 use crate::state::objects::rechecks;
+use crate::state::tenants::public;
 use crate::state::{MetaState, incident, refused};
 
 /// The certificate with which a request was sent.
@@ -102,10 +103,8 @@ impl<E: DaemonEnv> ServerState<E> {
             create.profile =
                 self.read_local(|state| state.default_profile(&create.tenant, &create.bucket))?;
         }
-        let optional = [
-            (Level::PUBLISHING, crate::state::tenants::public::strip as fn(&mut Action)),
-            (Level::RECHECKS, rechecks::strip),
-        ];
+        let optional =
+            [(Level::PUBLISHING, public::strip as fn(&mut Action)), (Level::RECHECKS, rechecks::strip)];
         for (level, strip) in optional {
             let is_early = || self.read_local(MetaState::level) < level;
             if action.level() >= level && is_early() {

@@ -46,7 +46,8 @@ pub fn render(
         problems: [problems(status), notices(status, tenants)].concat(),
     };
     let findings = page.findings();
-    let (time, leader) = (page.time(status.cluster_time_ms), status.leader_id);
+    let time = page.time(status.cluster_time_ms);
+    let leader = status.leader_id;
     let body = html! {
         (page.verdict(&findings)) (page.broken(&findings)) (page.repair()) (page.sites()) (page.racks())
         (page.space()) (page.history()) (page.tenants()) (page.upkeep())

@@ -171,8 +171,8 @@ fn pages_stand_alone() {
     ];
     for (name, status, tenants) in situations {
         for language in [Language::English, Language::French] {
-            let (page, tag) =
-                (render(language, &jiff::tz::TimeZone::UTC, &status, &towns()[..tenants]), language.tag());
+            let page = render(language, &jiff::tz::TimeZone::UTC, &status, &towns()[..tenants]);
+            let tag = language.tag();
             assert!(page.contains(&format!("<html lang=\"{tag}\">")), "{name}");
             assert!(["src=", "url(", "<link", "<script"].iter().all(|part| !page.contains(part)), "{name}");
             if let Ok(directory) = std::env::var("CADOLE_PAGES") {

@@ -96,9 +96,7 @@ impl AccessKey {
     pub fn into_new(self) -> Self {
         Self { rate_limit: None, limit: None, losses: Vec::new(), suspended_ms: 0, last_use: None, ..self }
     }
-}
 
-impl AccessKey {
     /// The level that knows all rights of the key.
     pub fn level_of_rights(&self) -> crate::Level {
         let mut rights = self.grants.iter().flat_map(crate::wire::Grant::rights);

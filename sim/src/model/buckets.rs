@@ -151,7 +151,8 @@ impl Step<'_> {
             .values()
             .any(|other| other.name == row.name && other.has_short_name && other.clearing.is_none());
         row.has_short_name |= change.allows_public == Some(true) && !has_holder;
-        let (old, change) = (self.state.settings.get(&row.id).cloned().unwrap_or_default(), change.clone());
+        let old = self.state.settings.get(&row.id).cloned().unwrap_or_default();
+        let change = change.clone();
         let public_access = change.public_access.map_or(old.public_access, unless_empty);
         let takes_policy = row.allows_public && !public_access.is_some_and(|block| block.blocks_policies);
         let sets_policy = change.policy.clone().and_then(unless_empty).is_some();

@@ -300,7 +300,8 @@ impl Step<'_> {
                 && matches!(request.call, Some(wire::portal_request::Call::Undelete(_)))
                 && !self.state.is_frozen(&request.tenant)
             {
-                let (old, new) = (&*self.state, self.found);
+                let old = &*self.state;
+                let new = self.found;
                 let is_kept =
                     |name| new.versions.contains_key(name) || new.deleted.contains_key(&old.path(name));
                 ensure!(

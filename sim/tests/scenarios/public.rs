@@ -98,7 +98,8 @@ impl Site {
                 Settings { profile: PROFILE.parse().unwrap(), public: [].into(), limits: Limits::default() };
             Gateway::new(env, client.await.unwrap(), ring.clone(), settings)
         };
-        let (own, readers) = (gateway("one").await, gateway("two").await);
+        let own = gateway("one").await;
+        let readers = gateway("two").await;
         Self { tenant: own.context(own.signer("KEY").await.unwrap().caller.clone()), operator, readers }
     }
 
@@ -114,8 +115,8 @@ impl Site {
     /// The cluster is the only check of the ACL here, as it is in a race with a change of the settings.
     async fn put(&self, key: &str, content: &str, is_public: bool) -> Result<(), Error> {
         let expected = ExpectedBody { size: Some(content.len() as u64), ..Default::default() };
-        let (bytes, attributes) =
-            (Bytes::from(content.to_owned()), Attributes { is_public, ..Default::default() });
+        let bytes = Bytes::from(content.to_owned());
+        let attributes = Attributes { is_public, ..Default::default() };
         self.tenant.put_object(BUCKET, key, bytes, attributes, Condition::None, expected).await.map(drop)
     }
 
@@ -256,10 +257,12 @@ fn anonymous_access_matches_the_model() {
     let mut answers = BTreeSet::new();
     for seed in 0..8 {
         let mut plan = plan(3);
-        (plan.seed, plan.tunables.grace) = (seed, 36_000 * SECOND);
+        plan.seed = seed;
+        plan.tunables.grace = 36_000 * SECOND;
         scenario_within(Duration::from_secs(3_600), plan, async |cluster, world| {
-            let (site, draws, is_versioned) =
-                (Site::new(cluster).await, world.stream("public"), seed % 2 == 0);
+            let site = Site::new(cluster).await;
+            let draws = world.stream("public");
+            let is_versioned = seed % 2 == 0;
             let versioning = is_versioned.then_some(wire::Versioning::Enabled.into());
             site.tenant.set_bucket(BUCKET, SetBucket { versioning, ..Default::default() }).await.unwrap();
             world.network().configure(NetFaults {
@@ -267,7 +270,8 @@ fn anonymous_access_matches_the_model() {
                 spike_ppm: 5_000,
                 ..NetFaults::default()
             });
-            let (mut model, mut past) = (Model::default(), Vec::<(u64, Model)>::new());
+            let mut model = Model::default();
+            let mut past = Vec::<(u64, Model)>::new();
             for step in 0..STEPS {
                 if let Some((as_of_ms, then)) = draws.pick(&past).filter(|_| draws.below(15) == 0) {
                     site.restore(cluster, *as_of_ms).await;

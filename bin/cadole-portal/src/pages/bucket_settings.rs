@@ -13,7 +13,8 @@ use crate::web::response::Outcome;
 
 pub(super) async fn show(page: &Page<'_>) -> Outcome {
     page.require_self_service()?;
-    let (l, bucket) = (page.language, buckets::one(page, page.entry("name")).await?);
+    let l = page.language;
+    let bucket = buckets::one(page, page.entry("name")).await?;
     let content = html! {
         @if bucket.versioning() != Versioning::Never {
             (section(page, l.pick("Older versions", "Anciennes versions"), "buckets/keep", &keeping(page, &bucket)))
@@ -128,7 +129,8 @@ fn origin(word: &str) -> Option<String> {
 
 pub(super) async fn deletion_form(page: &Page<'_>) -> Outcome {
     page.require_self_service()?;
-    let (l, bucket) = (page.language, buckets::one(page, page.entry("name")).await?);
+    let l = page.language;
+    let bucket = buckets::one(page, page.entry("name")).await?;
     let is_empty = bucket.objects + bucket.older_versions + bucket.upload_bytes == 0;
     let fields = html! {
         (page.hidden("name"))

@@ -112,7 +112,8 @@ pub(super) fn url(page: &Page<'_>, path: &str, bucket: &str, key: &[u8]) -> Stri
 }
 
 fn row(page: &Page<'_>, file: &PortalFile) -> [Markup; 3] {
-    let (l, folder) = (page.language, parent(&file.key));
+    let l = page.language;
+    let folder = parent(&file.key);
     let place = format!("{}/{}", file.bucket, String::from_utf8_lossy(folder));
     let title = html! {
         a.action href=(url(page, "files/versions", &file.bucket, &file.key)) { (name(&String::from_utf8_lossy(&file.key[folder.len()..]))) }
@@ -131,7 +132,8 @@ fn row(page: &Page<'_>, file: &PortalFile) -> [Markup; 3] {
 
 pub(super) async fn versions(page: &Page<'_>) -> Outcome {
     page.require_self_service()?;
-    let (l, key) = (page.language, key(page, "key")?);
+    let l = page.language;
+    let key = key(page, "key")?;
     let bucket = buckets::one(page, page.entry("bucket")).await?;
     let before = page.visit.fields.get_or("before", "0").parse().map_err(|_| PortalProblem::NotFound)?;
     let list = PortalListVersions { bucket: bucket.name.clone(), key: key.clone().into(), before };
@@ -163,7 +165,8 @@ pub(super) async fn versions(page: &Page<'_>) -> Outcome {
 }
 
 fn version_row(page: &Page<'_>, version: &PortalVersion) -> [Markup; 3] {
-    let (l, saved) = (page.language, page.time(version.modified_ms));
+    let l = page.language;
+    let saved = page.time(version.modified_ms);
     let fields = html! {
         (page.hidden("bucket")) (page.hidden("key"))
         button.secondary name="version" value=(version.version) { (l.pick("Restore", "Restaurer")) span.spoken { " " (saved) } }
@@ -177,7 +180,8 @@ fn version_row(page: &Page<'_>, version: &PortalVersion) -> [Markup; 3] {
 }
 
 pub(super) async fn restore(page: &Page<'_>) -> Outcome {
-    let (bucket, key) = (page.entry("bucket"), key(page, "key")?);
+    let bucket = page.entry("bucket");
+    let key = key(page, "key")?;
     let version =
         page.entry("version").parse().ok().filter(|version| *version != 0).ok_or(PortalProblem::NotFound)?;
     let undelete =

@@ -49,7 +49,8 @@ async fn step(page: &Page<'_>, is_preview: bool) -> Result<FindDeletedReply, Fai
 
 pub(super) async fn preview(page: &Page<'_>) -> Outcome {
     page.require_self_service()?;
-    let (l, path) = (page.language, files::key(page, "key")?);
+    let l = page.language;
+    let path = files::key(page, "key")?;
     let bucket = buckets::one(page, page.entry("bucket")).await?;
     let has_mistake = matches!(page.failure, Some(Failure::Field { .. }));
     let found = if has_mistake { None } else { Some(step(page, true).await?) };

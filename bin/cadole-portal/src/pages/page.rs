@@ -9,7 +9,8 @@ use proto::prost::Message;
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
 use proto::wire::{
-    Ledger, PortalEmpty, PortalMember, PortalOverview, PortalProblem, PortalRequest, PortalRole, Tenant,
+    Ledger, PortalEmpty, PortalMember, PortalOverview, PortalProblem, PortalRefusal, PortalRequest,
+    PortalRole, Tenant,
 };
 use proto::{Level, TenantName};
 
@@ -120,10 +121,7 @@ impl<'a> Page<'a> {
         if self.has_self_service() {
             return Ok(());
         }
-        Err(Failure::Refused(
-            PortalProblem::Forbidden,
-            "this needs level 4: ask an operator to finish the upgrade".to_owned(),
-        ))
+        Err(Failure::Refused(PortalProblem::Forbidden, PortalRefusal::needs_upgrade().message))
     }
 
     /// A duration in a field of the form. `None` if the field is empty.

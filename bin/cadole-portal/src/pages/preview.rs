@@ -82,7 +82,8 @@ fn obstacle_to_copy(
     plan: &PlanRestoreReply,
     counts: &RestoreCounts,
 ) -> Option<(&'static str, &'static str)> {
-    let (l, [bytes, versions]) = (page.language, overview::gauges(&page.tenant));
+    let l = page.language;
+    let [bytes, versions] = overview::gauges(&page.tenant);
     if restore.into.is_empty() {
         None
     } else if plan.is_done && counts.objects == 0 {
@@ -114,8 +115,7 @@ async fn publications(
     present.retain(|now| restore.bucket.is_empty() || now.name == restore.bucket);
     let after = |now: &Bucket| {
         let change = plan.buckets.iter().find(|change| change.now.iter().any(|it| it.name == now.name));
-        let after = change.and_then(|change| change.outcome(!restore.prefix.is_empty())).unwrap_or(now);
-        Bucket { is_open_at_gateway: now.is_open_at_gateway, ..after.clone() }
+        change.map_or_else(|| now.clone(), |change| change.outcome(restore, now))
     };
     Ok(html! { @for now in &present { (publishing::warning(page.language, &after(now))) } })
 }
@@ -133,7 +133,8 @@ async fn earlier_moment(page: &Page<'_>, restore: &Restore) -> Result<Markup, Fa
     let changes =
         history.events.iter().filter(|it| it.actor.as_ref() == suspect && recent_ms.contains(&it.time_ms));
     let Some(first_ms) = changes.map(|event| event.time_ms).min() else { return Ok(html! {}) };
-    let (l, before) = (page.language, zoned(first_ms.saturating_sub(1), &page.visit.portal.zone));
+    let l = page.language;
+    let before = zoned(first_ms.saturating_sub(1), &page.visit.portal.zone);
     let [date, time] = ["%F", "%T"].map(|format| before.strftime(format).to_string());
     let fields = FIELDS
         .map(|field| (field, page.entry(field)))

@@ -32,14 +32,14 @@ pub(super) fn exposure(l: Language, bucket: &Bucket) -> Markup {
 
 /// Marks a public bucket in a list.
 pub(super) fn mark(l: Language, bucket: &Bucket) -> Markup {
-    html! { @if !bucket.exposure().is_none() { div { (badge(Tone::Warning, "Public")) (exposure(l, bucket)) } } }
+    html! { @if bucket.is_public() { div { (badge(Tone::Warning, "Public")) (exposure(l, bucket)) } } }
 }
 
 /// The warning before files return to a bucket of which something is public.
 pub(super) fn warning(l: Language, bucket: &Bucket) -> Markup {
     let title = l.pick("Restored files may become public", "Des fichiers restaurés peuvent devenir publics");
     let body = html! { (l.pick("Public in ", "Sont publics dans ")) (name(&bucket.name)) (l.pick(":", " :")) (exposure(l, bucket)) };
-    html! { @if !bucket.exposure().is_none() { (notice(Tone::Warning, title, body)) } }
+    html! { @if bucket.is_public() { (notice(Tone::Warning, title, body)) } }
 }
 
 pub(super) fn fields(page: &Page<'_>, bucket: &Bucket) -> Markup {
@@ -94,7 +94,7 @@ fn state(page: &Page<'_>, bucket: &Bucket) -> Markup {
     let address =
         format!("{}/{}{SEPARATOR}{}/", page.visit.portal.config.s3_url, page.tenant.name, bucket.name);
     html! {
-        @if bucket.exposure().is_none() {
+        @if !bucket.is_public() {
             p { (l.pick("Nothing is public now.", "Rien n’est public actuellement.")) }
         } @else {
             (notice(Tone::Warning, l.pick("Public now", "Actuellement public"), exposure(l, bucket)))

@@ -51,7 +51,7 @@ pub(super) fn describe(l: Language, setting: Setting, bucket: &Bucket) -> Markup
         }
         Setting::PublicAccess => (
             l.pick("Public access", "Accès public"),
-            html! { (switch(!bucket.exposure().is_none())) (publishing::exposure(l, bucket)) },
+            html! { (switch(bucket.is_public())) (publishing::exposure(l, bucket)) },
         ),
         Setting::Website => (l.pick("Web site", "Site web"), switch(bucket.website.is_some())),
     };

@@ -112,11 +112,12 @@ pub(crate) async fn as_developer(visit: &Visit<'_>) -> Outcome {
     open_session(visit, Account::default(), proof).await
 }
 
-/// Ends the session at the portal, at the gateways, and then at the provider. That one may last after the portal's has ended.
+/// Ends the session at the portal, at the gateways, and then at the provider. The provider's session may outlast the portal's.
 pub(crate) async fn sign_out(visit: &Visit<'_>) -> Outcome {
     visit.forget_session();
     if let Some(session) = &visit.session {
-        let (ticket, call) = (session.grant.ticket.clone(), Some(Call::SignOut(PortalEmpty {})));
+        let ticket = session.grant.ticket.clone();
+        let call = Some(Call::SignOut(PortalEmpty {}));
         if let Err(failure) =
             visit.portal.gateways.call(PortalRequest { ticket, call, ..Default::default() }).await
         {

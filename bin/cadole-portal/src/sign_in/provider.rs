@@ -99,7 +99,8 @@ impl Provider {
         asks_again: bool,
     ) -> anyhow::Result<String> {
         let discovered = self.discover(DISCOVERY_LIFETIME).await?;
-        let (state, nonce) = (CsrfToken::new(state(attempt)), nonce(attempt));
+        let state = CsrfToken::new(state(attempt));
+        let nonce = nonce(attempt);
         let flow = CoreAuthenticationFlow::AuthorizationCode;
         let mut request = discovered
             .client
@@ -130,7 +131,8 @@ impl Provider {
         Ok(request.url().0.into())
     }
 
-    /// Exchanges the code with which the browser returns. `attempt` is the one with the state of the query. Returns the account and its ID token.
+    /// Exchanges the code with which the browser returns, and returns the account and its ID token. `attempt` is the sign-in
+    /// whose state the query has.
     pub(super) async fn redeem(&self, attempt: &str, query: &Fields) -> anyhow::Result<(Account, String)> {
         ensure!(!attempt.is_empty(), "the browser has no cookie of a sign-in with this state");
         ensure!(

@@ -2,7 +2,6 @@
 
 use proto::wire::{CorsRule, CorsRules, SetBucket, Tags, Versioning};
 use s3::buckets::{NewBucket, echo};
-use s3::policy::is_opened_by_operator;
 use s3::{Code, Error};
 use s3s::dto;
 
@@ -208,7 +207,7 @@ pub(super) async fn get_bucket_acl(
     input: dto::GetBucketAclInput,
 ) -> ApiResult<dto::GetBucketAclOutput> {
     fields!(input: GetBucketAclInput { bucket } except { expected_bucket_owner });
-    let is_public = is_opened_by_operator(&call.context.head_bucket(&bucket).await?);
+    let is_public = call.context.head_bucket(&bucket).await?.is_opened_by_operator();
     let owner = owner(call);
     ok(dto::GetBucketAclOutput { grants: Some(grants(&owner, is_public)), owner: Some(owner) })
 }

@@ -42,8 +42,7 @@ pub(super) async fn get_bucket_policy_status(
     input: dto::GetBucketPolicyStatusInput,
 ) -> ApiResult<dto::GetBucketPolicyStatusOutput> {
     fields!(input: GetBucketPolicyStatusInput { bucket } except { expected_bucket_owner });
-    let exposure = call.context.head_bucket(&bucket).await?.exposure();
-    let is_public = Some(!exposure.read_prefixes.is_empty() || !exposure.list_prefixes.is_empty());
+    let is_public = Some(call.context.head_bucket(&bucket).await?.exposure().has_prefixes());
     ok(dto::GetBucketPolicyStatusOutput { policy_status: Some(dto::PolicyStatus { is_public }) })
 }
 

@@ -20,7 +20,8 @@ pub(super) async fn put_object(call: &Call, input: dto::PutObjectInput) -> ApiRe
     if write_offset_bytes.is_some() {
         return Err(unsupported("appending to an object is not supported: upload the whole object"));
     }
-    let (attributes, condition) = (new.attributes(call, &bucket).await?, call.condition()?);
+    let attributes = new.attributes(call, &bucket).await?;
+    let condition = call.condition()?;
     let (body, expected) = call.upload(body)?;
     let stored = call.context.put_object(&bucket, &key, body, attributes, condition, expected).await?;
     // The length of a form's file is unknown here, and the response to a form has no expiry header.

@@ -233,7 +233,8 @@ mod tests {
     /// "Hello, Dijon" with a trailer, signed by the functions of `s3s`.
     fn signed() -> Vec<u8> {
         let sign = |text: String| s3s_sigv4::calculate_signature(&text, "secret", &date(), "GRA", "s3");
-        let (mut body, mut previous) = (String::new(), SEED.to_owned());
+        let mut body = String::new();
+        let mut previous = SEED.to_owned();
         for chunk in ["Hello, ", "Dijon", ""] {
             previous =
                 sign(s3s_sigv4::create_chunk_string_to_sign(&date(), "GRA", "s3", &previous, &[chunk]));

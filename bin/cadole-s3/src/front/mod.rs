@@ -226,7 +226,9 @@ impl Service {
         let Some(caller) = caller.filter(|caller| name.iter().all(|name| name.is_of(caller))) else {
             return Box::pin(self.serve_public(head, route, exchange, record)).await;
         };
-        head.bucket = name.map(|name| name.bucket.to_string()).unwrap_or_default();
+        if let Some(PublicName { tenant: Some(_), bucket }) = name {
+            head.bucket = bucket.to_string();
+        }
         let length = body.size_hint().exact();
         let call = Call { trailers, length, ..self.admit(caller, &head, exchange, record).await? };
         let read =

@@ -146,7 +146,8 @@ impl Record {
     /// Notes the tenant of a public bucket. An access key of another tenant stays in the record.
     pub(super) fn note_reader(&self, caller: &Caller) {
         let mut facts = self.0.lock();
-        (facts.tenant, facts.unverified_key) = (Some(caller.tenant.to_string()), None);
+        facts.tenant = Some(caller.tenant.to_string());
+        facts.unverified_key = None;
     }
 
     /// Notes the holder of a verified signature.

@@ -166,7 +166,9 @@ impl<'a> Claim<'a> {
 
     fn canonical_request(&self, is_raw: bool) -> String {
         let Head { parts, query, .. } = self.head;
-        let (method, raw, headers) = (parts.method.as_str(), parts.uri.path(), &self.headers);
+        let method = parts.method.as_str();
+        let raw = parts.uri.path();
+        let headers = &self.headers;
         // `Head` has checked the encoding.
         let path = percent_decode_str(raw).decode_utf8_lossy();
         match (self.signature.payload.map(Payload::SingleChunk), is_raw) {

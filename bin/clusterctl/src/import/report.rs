@@ -21,7 +21,7 @@ pub(super) fn heading(import: &Import, with_versions: bool) -> String {
         text.extend(applies.then_some(words));
     }
     let exposure = settings.exposure();
-    if !exposure.read_prefixes.is_empty() || !exposure.list_prefixes.is_empty() {
+    if exposure.has_prefixes() {
         text.push_str(&format!("\npublic      {exposure}"));
     }
     if with_versions {

@@ -295,8 +295,7 @@ async fn publications(
             plan.buckets.iter().find(|change| name_of(change) == now.name && restore.into.is_empty());
         let target = if restore.into.is_empty() { &restore.bucket } else { &restore.into };
         if (target.is_empty() || *target == now.name) && (changes_objects || change.is_some()) {
-            let after = change.and_then(|change| change.outcome(!restore.prefix.is_empty())).unwrap_or(&now);
-            let after = wire::Bucket { is_open_at_gateway: now.is_open_at_gateway, ..after.clone() };
+            let after = change.map_or_else(|| now.clone(), |change| change.outcome(restore, &now));
             lines.extend(crate::public::warning(&now.name, &after));
         }
     }

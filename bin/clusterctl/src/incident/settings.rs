@@ -139,7 +139,7 @@ pub(crate) fn applied_settings(bucket: &wire::Bucket) -> Vec<String> {
         .map(|default| format!("a default retention ({default})"))
         .into_iter()
         .chain(rules)
-        .chain(Some(bucket.exposure()).filter(|it| !it.is_none()).map(|it| format!("public access ({it})")))
+        .chain(bucket.is_public().then(|| format!("public access ({})", bucket.exposure())))
         .collect()
 }
 

@@ -61,23 +61,19 @@ impl MetaState {
             return self.create_with_settings(tx, tenant, set, new, &act.profile);
         }
         let key = t::number_key(self.bucket(tenant, &set.name)?.id);
-        let present = tx.row(t::BUCKET_SETTINGS, &key)?.unwrap_or_default();
+        let mut present: wire::BucketSettings = tx.row(t::BUCKET_SETTINGS, &key)?.unwrap_or_default();
+        let website = present.website.take();
         let mut change = rules(tenant, set, present);
         if let Some(wire::PortalPublishing { is_allowed, publication }) = &set.publishing {
             change.allows_public = Some(*is_allowed);
             if let Some(publication) = publication {
                 change.policy = Some(act.policy.clone().unwrap_or_default());
-                change.website = Some(self.website(tx, &key, &publication.index)?);
+                // An error document that a program has set stays.
+                let kept = website.filter(|_| !publication.index.is_empty()).unwrap_or_default();
+                change.website = Some(wire::Website { index: publication.index.clone(), ..kept });
             }
         }
         Ok(self.handle(tx, Action::SetBucket(change)).map(drop)?)
-    }
-
-    /// An error document that a program has set stays.
-    fn website(&self, tx: &Tx<'_>, key: &[u8], index: &str) -> PortalResult<wire::Website> {
-        let present: wire::BucketSettings = tx.row(t::BUCKET_SETTINGS, key)?.unwrap_or_default();
-        let error = present.website.filter(|_| !index.is_empty()).unwrap_or_default().error;
-        Ok(wire::Website { index: index.to_owned(), error })
     }
 
     /// Everything is checked before the bucket is created, since a refusal must change nothing.

@@ -93,9 +93,7 @@ impl MetaState {
     ) -> PortalResult<Answer> {
         let tenant = self.tenant(&roster.tenant)?;
         if call.level() > self.level() {
-            return Err(wire::PortalProblem::Forbidden
-                .because("this needs level 4: ask an operator to finish the upgrade")
-                .into());
+            return Err(wire::PortalRefusal::needs_upgrade().into());
         }
         Ok(match call {
             Call::Bucket(name) => {

@@ -422,16 +422,10 @@ impl<'a> Comparison<'a> {
 /// The fields of a version that no command changes, with all its extents.
 pub(crate) fn constant(kv: &dyn KvRead, row: &ObjectRow) -> Result<ObjectRow> {
     let (_, extents) = extents_from(kv, row, 0, usize::MAX)?;
-    let s3 = wire::S3Facts {
-        tags: Default::default(),
-        lock: None,
-        is_public: false,
-        ..row.s3.clone().unwrap_or_default()
-    };
     Ok(ObjectRow {
         extents,
         content: Bytes::new(),
-        s3: Some(s3),
+        s3: Some(row.s3.clone().unwrap_or_default().into_constant()),
         replaced_ms: 0,
         deleted_ms: 0,
         left_ms: 0,

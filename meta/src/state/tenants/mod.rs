@@ -132,7 +132,8 @@ impl MetaState {
         public::check(&settings)?;
         let allows_public = set.allows_public.unwrap_or(self.bucket(&set.tenant, &set.bucket)?.allows_public);
         if sets_policy {
-            let (name, public_access) = (set.bucket.clone(), settings.public_access);
+            let name = set.bucket.clone();
+            let public_access = settings.public_access;
             wire::Bucket { name, allows_public, public_access, ..Default::default() }.check_policy()?;
         }
         let takes_short_name =

@@ -1,6 +1,6 @@
 //! The buckets and the recovery points of a site, as the rows of a metadata server have them. No digest is used.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -98,6 +98,19 @@ pub(super) fn own(kv: &impl KvRead) -> Contents {
             versions.extend(found.map(|(key, row)| entry(key.slice(base.len()..key.len() - tail), row)));
         }
         contents.insert(Collection::new(tenant, &bucket.name), versions);
+    }
+    contents
+}
+
+/// Points of different times may give one short name to two buckets. A take-over leaves it to the first.
+pub(super) fn with_unique_short_names(mut contents: Contents) -> Contents {
+    let mut taken = BTreeSet::new();
+    for (of, rows) in contents.iter_mut().filter(|(of, _)| of.is_bucket()) {
+        let stored = rows.get(&(Bytes::new(), 0)).map(|row| row.inline.clone()).unwrap_or_default();
+        let settings = wire::BucketRecord::decode(stored).unwrap_or_default();
+        if settings.has_short_name && !taken.insert(&of.bucket) {
+            rows.extend([record("", &wire::BucketRecord { has_short_name: false, ..settings })]);
+        }
     }
     contents
 }
