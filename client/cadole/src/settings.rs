@@ -68,10 +68,19 @@ impl ExpiryRule {
         &self.0.prefix
     }
 
-    /// The ages at which the rule deletes objects, older versions and uploads, in this order.
-    pub fn ages(&self) -> [Option<Duration>; 3] {
-        let ages = [self.0.after_ms, self.0.older_after_ms, self.0.uploads_after_ms];
-        ages.map(|ms| (ms > 0).then(|| Duration::from_millis(ms)))
+    /// The age at which the rule deletes objects, if it does.
+    pub fn object_age(&self) -> Option<Duration> {
+        age(self.0.after_ms)
+    }
+
+    /// The time for which the rule keeps older versions, if it deletes them.
+    pub fn older_version_age(&self) -> Option<Duration> {
+        age(self.0.older_after_ms)
+    }
+
+    /// The age at which the rule aborts uploads, if it does.
+    pub fn upload_age(&self) -> Option<Duration> {
+        age(self.0.uploads_after_ms)
     }
 
     /// Deletes objects at this age, which is at least a millisecond. A versioned bucket keeps them as older versions.
@@ -93,6 +102,10 @@ impl ExpiryRule {
 /// In a rule, 0 means never.
 fn millis(age: Duration) -> u64 {
     u64::try_from(age.as_millis()).unwrap_or(u64::MAX).max(1)
+}
+
+fn age(millis: u64) -> Option<Duration> {
+    (millis > 0).then(|| Duration::from_millis(millis))
 }
 
 /// If the future of one of these methods is dropped, its change may or may not have happened.

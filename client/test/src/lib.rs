@@ -28,8 +28,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use cadole::{Bucket, Cluster, Config};
 use proto::wire;
 
-/// The time in which a leader is elected, and hears of all nodes.
-const HEARTBEATS: Duration = Duration::from_secs(15);
+/// The time in which a leader has to be elected, and has to hear of all nodes, even on a busy machine.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
+/// The majority of the three metadata servers.
+const MAJORITY: usize = 2;
 
 const HOW_TO_GET: &str = "install the Debian package `cadole`, or run `cargo install --locked --git URL cadole-cadoled` with the URL of \
                           this crate; or name the program in the variable CADOLED";
@@ -128,21 +130,29 @@ impl TestCluster {
     }
 
     /// Starts killed daemons again with their data, and waits until they serve. The names are those of [`kill`](Self::kill).
+    /// While fewer than two metadata servers run, nothing serves, and this only starts the daemons.
     ///
     /// # Errors
     ///
-    /// When the name selects no daemon, or a daemon does not start.
+    /// When the name selects no daemon, or a daemon does not start, or does not serve within a minute.
     pub async fn restart(&self, daemons: &str) -> Result<(), Error> {
         self.run(&["start", "--", daemons]).await?;
-        // Without a majority of the metadata servers, nobody can count the nodes.
-        tokio::time::timeout(HEARTBEATS, self.await_running_nodes()).await.unwrap_or(Ok(()))
-    }
-
-    /// Waits until the leader counts all running nodes and their disks as up. Until then, it offers them to no put.
-    async fn await_running_nodes(&self) -> Result<(), Error> {
         let listing = self.run(&["ps"]).await?;
         let running: Vec<&str> =
             listing.lines().filter_map(|line| Some(line.split_once(" runs ")?.0.trim())).collect();
+        if running.iter().filter(|name| name.starts_with("meta-")).count() < MAJORITY {
+            return Ok(());
+        }
+        tokio::time::timeout(RESTART_TIMEOUT, self.await_nodes(&running)).await.map_err(|_| {
+            failed(format!(
+                "the daemons do not serve a minute after their start: see the logs in {}",
+                self.directory().display()
+            ))
+        })?
+    }
+
+    /// Waits until the leader counts the running nodes and their disks as up. Until then, it offers them to no put.
+    async fn await_nodes(&self, running: &[&str]) -> Result<(), Error> {
         let operator = Cluster::connect(read_config(&self.directory().join("clusterctl.toml"))?).await?;
         let is_awaited =
             |node: u32, health| health != wire::Health::Up && running.contains(&&*format!("node-{node}"));

@@ -47,6 +47,10 @@ async fn a_test_cluster_cleans_up() {
     test.bucket().put("b", content.bytes()).await.expect_err("four shards are too few");
     test.restart("rack-1").await.expect("started");
     test.bucket().put("b", content.bytes()).await.expect("the rack serves at once");
+    test.kill("metas").await.expect("killed");
+    test.restart("meta-1").await.expect("one server awaits no leader");
+    test.restart("meta-2").await.expect("started");
+    test.bucket().put("c", content.bytes()).await.expect("a majority serves at once");
     let wrong = test.kill("rack-9").await.expect_err("no such rack");
     assert!(wrong.to_string().contains("names no daemon"), "{wrong}");
 
@@ -154,7 +158,11 @@ async fn listings_go_on_and_many_are_deleted(bucket: &Bucket) {
 async fn settings_read_back(bucket: &Bucket) {
     let day = Duration::from_hours(24);
     let rule = ExpiryRule::new("logs", "logs/").objects_after(30 * day).older_versions_after(day);
-    assert_eq!((rule.prefix(), rule.ages()), (&b"logs/"[..], [Some(30 * day), Some(day), None]));
+    assert_eq!(rule.prefix(), b"logs/");
+    assert_eq!(
+        [rule.object_age(), rule.older_version_age(), rule.upload_age()],
+        [Some(30 * day), Some(day), None]
+    );
     bucket.set_expiry([rule.clone()]).await.expect("set");
     bucket.set_expiry([ExpiryRule::new("no age", "")]).await.expect_err("the rule does nothing");
     bucket.set_bucket_tags([("owner", "archives")]).await.expect("set");
