@@ -207,6 +207,10 @@ class Erasure(WithKeys):
         second.start_gateway(main.dir / "s3.key")
         self.assertEqual(contents(Tenant(second, key)), others)
         self.assertEqual(second.json(ERASE)["stage"], "sealing_keys_removed")
+        second.with_approval(f"{ERASE} --undo --without-keys")
+        second.ctl(f"s3 tenant-key renew {TENANT}")
+        plan = second.json(f"{ERASE} --dry-run")
+        self.assertEqual((plan["stage"], plan["earlier"]["stage"]), ("planned", "sealing_keys_removed"))
 
     def require_encryption(self):
         main, put = self.main, "object put node.toml files/library"

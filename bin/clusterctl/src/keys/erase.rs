@@ -79,6 +79,10 @@ fn is_of_former(row: &TenantKeys) -> bool {
     row.keys.iter().chain(&row.erased).all(|key| key.is_former)
 }
 
+fn owner(row: &TenantKeys) -> String {
+    format!("{}tenant {}", if is_of_former(row) { "the removed " } else { "" }, row.tenant)
+}
+
 fn command(row: &TenantKeys) -> String {
     format!("clusterctl tenant erase {}{}", row.tenant, if is_of_former(row) { " --removed" } else { "" })
 }
@@ -203,8 +207,7 @@ async fn request(
         return Err(error).context(format!("tenant {} cannot be erased now", arguments.name));
     }
     if arguments.dry_run {
-        session.format.print(&plan.to_json("planned"), || plan.text());
-        return Ok(());
+        return show_plan(session, plan);
     }
     say(session, &plan.text());
     ask(session, arguments.pace.yes, "erase the keys?", "read the plan with --dry-run, then add --yes")?;
@@ -215,6 +218,27 @@ async fn request(
     request.outcome()
 }
 
+/// A tenant may have got a new key after an erasure. The plan then begins with the state of that erasure.
+fn show_plan(session: &Session, plan: &Plan) -> anyhow::Result<()> {
+    let mut value = plan.to_json("planned");
+    let mut text = plan.text();
+    if !plan.row.erased.is_empty() {
+        let row = TenantKeys { keys: Vec::new(), ..plan.row.clone() };
+        let earlier = Plan { row, sealing: plan.sealing.clone(), census: plan.census };
+        let state = match KeyFile::configured(session) {
+            Ok(file) => state(&earlier, &file, "clusterctl s3 sealing-key rotate"),
+            Err(error) => {
+                let text = format!("other keys were erased, but their state is not known: {error:#}");
+                State { value: earlier.to_json("keys_removed"), text: labelled("earlier", &text) }
+            }
+        };
+        value["earlier"] = state.value;
+        text = format!("{}\n\nThe tenant has further keys. This is the plan for them:\n{text}", state.text);
+    }
+    session.format.print(&value, || text);
+    Ok(())
+}
+
 /// Rotates the sealing key if that is still needed, and reports the state of the erasure.
 async fn go_on(
     session: &Session,
@@ -223,8 +247,7 @@ async fn go_on(
     arguments: &Arguments,
 ) -> anyhow::Result<()> {
     let mut file = KeyFile::configured(session)?;
-    let whose =
-        format!("{}tenant {}", if is_of_former(&plan.row) { "the removed " } else { "" }, arguments.name);
+    let whose = owner(&plan.row);
     s3::rotation::Sealed::read(cluster).await?.check_is_known(&file.ring, &file.name())?;
     // The key of a rotation that was under way may have wrapped the erased key, too. A second rotation then follows.
     for _ in 0..2 {
@@ -236,6 +259,20 @@ async fn go_on(
             plan.sealing.current = rotate::rotate(session, cluster, &mut file, rotation).await?.0.0;
         }
     }
+    let State { value, text } = state(&plan, &file, &command(&plan.row));
+    session.format.print(&value, || text);
+    Ok(())
+}
+
+/// The report on an erasure that has begun.
+struct State {
+    value: Value,
+    text: String,
+}
+
+/// `rotation` is the command that rotates the sealing key.
+fn state(plan: &Plan, file: &KeyFile, rotation: &str) -> State {
+    let whose = owner(&plan.row);
     let erased_ms = plan.row.erased.iter().map(|key| key.erased_ms).max().unwrap_or(0);
     let mut lines = vec![
         labelled(
@@ -249,11 +286,8 @@ async fn go_on(
         plan.exceptions(),
     ];
     let left: Vec<_> = plan.sealing_keys().into_iter().filter(|id| file.ring.has(*id)).map(KeyId).collect();
-    let stage = if plan.needs_rotation(&file) {
-        lines.push(labelled(
-            "not final",
-            &format!("the sealing key has to be rotated: {}", command(&plan.row)),
-        ));
+    let stage = if plan.needs_rotation(file) {
+        lines.push(labelled("not final", &format!("the sealing key has to be rotated: {rotation}")));
         "keys_removed"
     } else if left.is_empty() {
         let (keys, path) = (names(plan.sealing_keys()).join(", "), file.path.display());
@@ -282,8 +316,7 @@ async fn go_on(
     };
     let mut value = plan.to_json(stage);
     value["erased_ms"] = erased_ms.into();
-    session.format.print(&value, || lines.join("\n"));
-    Ok(())
+    State { value, text: lines.join("\n") }
 }
 
 async fn undo(session: &Session, cluster: &Cluster<Host>, arguments: &Arguments) -> anyhow::Result<()> {
