@@ -128,7 +128,7 @@ async fn status(session: &Session, counts: bool) -> anyhow::Result<()> {
 }
 
 /// The versions, deleted versions and open uploads of a tenant, by their encryption.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub(super) struct Census {
     pub(super) under_keys: Quantity,
     /// Their tenant key is erased or missing.

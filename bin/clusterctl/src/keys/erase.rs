@@ -224,7 +224,7 @@ fn show_plan(session: &Session, plan: &Plan) -> anyhow::Result<()> {
     let mut text = plan.text();
     if !plan.row.erased.is_empty() {
         let row = TenantKeys { keys: Vec::new(), ..plan.row.clone() };
-        let earlier = Plan { row, sealing: plan.sealing.clone(), census: plan.census };
+        let earlier = Plan { row, sealing: plan.sealing.clone(), census: plan.census.clone() };
         let state = match KeyFile::configured(session) {
             Ok(file) => state(&earlier, &file, "clusterctl s3 sealing-key rotate"),
             Err(error) => {
