@@ -130,10 +130,13 @@ impl State {
             }
             Change::UndoErasure(undo) => {
                 let mut row = self.keys_of(&undo.tenant);
-                for given in undo.keys.iter().rev() {
+                for (place, given) in undo.keys.iter().enumerate() {
                     for mut key in row.erased.extract_if(.., |key| key.id == given.id) {
                         wrap(&mut key, &given.wraps[0]);
-                        row.keys.insert(0, TenantKey { erased_ms: 0, ..key });
+                        // From level 4 on, a key does not overtake older ones.
+                        let is_older = |it: &&TenantKey| self.level >= 4 && it.created_ms < key.created_ms;
+                        let older = row.keys.iter().take_while(is_older).count();
+                        row.keys.insert(place.max(older), TenantKey { erased_ms: 0, ..key });
                     }
                 }
                 self.store_keys(TenantKeys { is_erased: false, ..row });
