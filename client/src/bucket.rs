@@ -5,6 +5,7 @@ use std::fmt;
 use std::future::ready;
 use std::iter::repeat_with;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use env::Env;
@@ -182,7 +183,7 @@ impl<E: Env> Bucket<E> {
     ///
     /// See [`GetError`].
     pub async fn head(&self, key: &ObjectKey) -> Result<ObjectInfo, GetError> {
-        let reply = self.get_object(key, None, true).await?;
+        let reply = self.get_object(key, None, true, None).await?;
         let object = reply.object.ok_or_else(|| Error::odd_reply("get-object"))?;
         Ok(ObjectInfo::parse(object).map_err(Error::from)?)
     }
@@ -198,7 +199,16 @@ impl<E: Env> Bucket<E> {
         key: &ObjectKey,
         version: u64,
     ) -> Result<(S3Object, wire::Versioning), GetError> {
-        let reply = self.get_object(key, Some(version), true).await?;
+        self.describe_within(key, version, None).await
+    }
+
+    pub(crate) async fn describe_within(
+        &self,
+        key: &ObjectKey,
+        version: u64,
+        timeout: Option<Duration>,
+    ) -> Result<(S3Object, wire::Versioning), GetError> {
+        let reply = self.get_object(key, Some(version), true, timeout).await?;
         let versioning = reply.versioning();
         let object = reply.object.ok_or_else(|| Error::odd_reply("get-object"))?;
         Ok((S3Object::parse(object).map_err(Error::from)?, versioning))
@@ -210,7 +220,7 @@ impl<E: Env> Bucket<E> {
     ///
     /// See [`GetError`].
     pub async fn stat(&self, key: &ObjectKey) -> Result<ObjectStat, GetError> {
-        let reply = self.get_object(key, Some(0), false).await?;
+        let reply = self.get_object(key, Some(0), false, None).await?;
         let object = reply.object.ok_or_else(|| Error::odd_reply("get-object"))?;
         if object.is_marker {
             let text = format!("there is no object under {key:?}: it was deleted");
@@ -413,6 +423,7 @@ impl<E: Env> Bucket<E> {
         key: &ObjectKey,
         version: Option<u64>,
         head: bool,
+        timeout: Option<Duration>,
     ) -> Result<wire::GetObjectReply, Error> {
         let session = self.session();
         let call = wire::GetObject {
@@ -424,6 +435,6 @@ impl<E: Env> Bucket<E> {
             markers: version.is_some(),
             ..Default::default()
         };
-        session.look_up(call, session.limit(None)).await
+        session.look_up(call, session.limit(timeout)).await
     }
 }

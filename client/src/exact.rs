@@ -1,7 +1,7 @@
 //! Calls that name a version by its number, as receipts and listings give it.
 //!
 //! The cluster knows a version by its number only if its bucket kept versions when it was put. Any other version is the `null` version
-//! of its key, so these calls try both.
+//! of its key, so these calls try both. All lookups of a call share one time limit.
 
 use bytes::Bytes;
 use env::Env;
@@ -115,10 +115,13 @@ impl<E: Env> Bucket<E> {
         key: &ObjectKey,
         version: Option<Version>,
     ) -> Result<S3Object, GetError> {
-        Ok(find(key, (version, false), |number| self.describe(key, number), |found| &found.0).await?.0)
+        let left = self.session().countdown(None);
+        let describe = |number| self.describe_within(key, number, Some(left()));
+        Ok(find(key, (version, false), describe, |found| &found.0).await?.0)
     }
 
-    /// Deletes a version or a delete marker permanently. Returns false when there was none.
+    /// Deletes a version or a delete marker permanently. Returns false when there was none. The search for the
+    /// version and its deletion each have the default time limit.
     ///
     /// # Errors
     ///
@@ -130,15 +133,16 @@ impl<E: Env> Bucket<E> {
         precondition: Precondition,
     ) -> Result<bool, DeleteError> {
         let mut attempts = 1..ATTEMPTS_MAX;
+        let left = self.session().countdown(None);
+        let describe = |number| self.describe_within(key, number, Some(left()));
         loop {
-            let latest = absent_as_none(self.describe_exact(key, None).await)?;
-            let found =
-                find(key, (Some(version), true), |number| self.describe(key, number), |found| &found.0);
+            let latest = absent_as_none(find(key, (None, false), describe, |found| &found.0).await)?;
+            let found = find(key, (Some(version), true), describe, |found| &found.0);
             let (number, condition) = match absent_as_none(found.await)? {
                 // A put that replaces the `null` version meanwhile changes the latest version, too.
                 Some((found, _)) if !found.is_named => {
-                    let unchanged =
-                        latest.map_or(Precondition::IfAbsent, |it| Precondition::IfVersion(it.info.version));
+                    let unchanged = latest
+                        .map_or(Precondition::IfAbsent, |it| Precondition::IfVersion(it.0.info.version));
                     (NULL_VERSION, if precondition == Precondition::None { unchanged } else { precondition })
                 }
                 _ => (version.0, precondition),

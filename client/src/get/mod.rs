@@ -135,12 +135,14 @@ impl<E: Env> ObjectStream<E> {
         selection: Selection,
         mut options: GetOptions,
     ) -> Result<Self, GetError> {
-        let timeout = session.limit(options.timeout);
-        let ask = |version| {
-            let call = first_call(tenant, bucket, key, Some(version), &options);
-            ask_plan(&session, call.clone(), timeout).map_ok(|plan| (plan, call))
+        let (plan, call) = {
+            let left = session.countdown(options.timeout);
+            let ask = |version| {
+                let call = first_call(tenant, bucket, key, Some(version), &options);
+                ask_plan(&session, call.clone(), left()).map_ok(|plan| (plan, call))
+            };
+            exact::find(key, (selection.version, false), ask, |found| &found.0.object).await?
         };
-        let (plan, call) = exact::find(key, (selection.version, false), ask, |found| &found.0.object).await?;
         let ObjectInfo { version, size, .. } = plan.object.info;
         if let Some(expected) = selection.if_version.filter(|expected| *expected != version) {
             let text = format!("{key:?} has version {version}, not {expected}");
