@@ -35,7 +35,7 @@ use sim::checkers::tap;
 use sim::load;
 use sim::world::cluster::{BUCKET, Cluster, MetaHost, TENANT};
 use sim::world::plan::Plan;
-use simhost::net::Link;
+use simhost::net::{Link, NetFaults};
 use simhost::{Death, World, WorldOptions};
 
 /// A leader is cut off from the other metadata servers, but can still reach all nodes. The nodes must follow the new
@@ -81,6 +81,26 @@ fn a_leader_with_a_full_store_ends_without_a_panic() {
         let (leader, _) = leader_and_followers(cluster);
         leader.process.host().kvs().set_full(true);
         put(cluster).await;
+    });
+}
+
+/// The search for a version takes two lookups of 300 ms here. They share the time limit of the get.
+#[test]
+fn the_lookups_of_a_version_share_one_time_limit() {
+    scenario(small::plan(3), async |cluster, world| {
+        let bucket = small::bucket(cluster).await;
+        small::put_inline(cluster, 0..1, 1).await;
+        let key = "0".parse().unwrap();
+        bucket.head(&key).await.unwrap();
+        let latency_us = (150_000, 150_000);
+        world.network().configure(NetFaults { latency_us, spike_ppm: 0, split_ppm: 0, ..Default::default() });
+        let mut selection = client::Selection::default();
+        selection.version = Some(proto::Version(1_000_000));
+        for (limit_ms, is_enough) in [(900, true), (450, false)] {
+            let options = client::GetOptions { range: None, timeout: Some(Duration::from_millis(limit_ms)) };
+            let error = bucket.select(&key, selection, options).await.unwrap_err();
+            assert_eq!(matches!(error, client::GetError::NoSuchObject(_)), is_enough, "{error}");
+        }
     });
 }
 
