@@ -211,6 +211,10 @@ class Erasure(WithKeys):
         second.ctl(f"s3 tenant-key renew {TENANT}")
         plan = second.json(f"{ERASE} --dry-run")
         self.assertEqual((plan["stage"], plan["earlier"]["stage"]), ("planned", "sealing_keys_removed"))
+        run(f"clusterctl s3 sealing-key create {second.dir}/foreign.key")
+        second.give_sealing_key("foreign.key")
+        self.assertRegex(second.ctl(f"{ERASE} --dry-run"), "state is not known: .*lacks the cluster's sealing key")
+        self.assertEqual(second.json(f"{ERASE} --dry-run")["earlier"]["stage"], "keys_removed")
 
     def require_encryption(self):
         main, put = self.main, "object put node.toml files/library"

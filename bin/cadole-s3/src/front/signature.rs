@@ -3,8 +3,7 @@
 //! Most requests of version 4 take a [shortcut](super::shortcut), as do those for which `s3s` is too strict. `s3s` checks the
 //! others: they take a custom route, which hands them back with their decoded bodies.
 //!
-//! Version 2 is checked here, because it leaves parts of the query unsigned, and `s3s` acts on
-//! those parts.
+//! Version 2 is checked here, because it leaves parts of the query unsigned, and `s3s` acts on those parts.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -207,7 +207,7 @@ async fn request(
         return Err(error).context(format!("tenant {} cannot be erased now", arguments.name));
     }
     if arguments.dry_run {
-        return show_plan(session, plan);
+        return show_plan(session, cluster, plan).await;
     }
     say(session, &plan.text());
     ask(session, arguments.pace.yes, "erase the keys?", "read the plan with --dry-run, then add --yes")?;
@@ -219,13 +219,13 @@ async fn request(
 }
 
 /// A tenant may have got a new key after an erasure. The plan then begins with the state of that erasure.
-fn show_plan(session: &Session, plan: &Plan) -> anyhow::Result<()> {
+async fn show_plan(session: &Session, cluster: &Cluster<Host>, plan: &Plan) -> anyhow::Result<()> {
     let mut value = plan.to_json("planned");
     let mut text = plan.text();
     if !plan.row.erased.is_empty() {
         let row = TenantKeys { keys: Vec::new(), ..plan.row.clone() };
         let earlier = Plan { row, sealing: plan.sealing.clone(), census: plan.census.clone() };
-        let state = match KeyFile::configured(session) {
+        let state = match key_file(session, cluster).await {
             Ok(file) => state(&earlier, &file, "clusterctl s3 sealing-key rotate"),
             Err(error) => {
                 let text = format!("other keys were erased, but their state is not known: {error:#}");
@@ -246,9 +246,8 @@ async fn go_on(
     mut plan: Plan,
     arguments: &Arguments,
 ) -> anyhow::Result<()> {
-    let mut file = KeyFile::configured(session)?;
+    let mut file = key_file(session, cluster).await?;
     let whose = owner(&plan.row);
-    s3::rotation::Sealed::read(cluster).await?.check_is_known(&file.ring, &file.name())?;
     // The key of a rotation that was under way may have wrapped the erased key, too. A second rotation then follows.
     for _ in 0..2 {
         if plan.needs_rotation(&file) && !arguments.dry_run {
@@ -262,6 +261,13 @@ async fn go_on(
     let State { value, text } = state(&plan, &file, &command(&plan.row));
     session.format.print(&value, || text);
     Ok(())
+}
+
+/// The cluster's sealing key file. A foreign file lacks all sealing keys, so each erasure would look final with it.
+async fn key_file(session: &Session, cluster: &Cluster<Host>) -> anyhow::Result<KeyFile> {
+    let file = KeyFile::configured(session)?;
+    s3::rotation::Sealed::read(cluster).await?.check_is_known(&file.ring, &file.name())?;
+    Ok(file)
 }
 
 /// The report on an erasure that has begun.
