@@ -51,6 +51,7 @@ pub struct PutOptions {
 pub struct GetOptions {
     /// The range of bytes to read; the whole object when absent. The range is cut at the end of the object.
     pub range: Option<Range<u64>>,
-    /// Time limit of one stripe; the cluster's default when absent.
+    /// Time limit of each lookup and of each attempt to read a stripe; the cluster's default when absent. After a first
+    /// failure, a stripe is tried again for this time.
     pub timeout: Option<Duration>,
 }

@@ -7,13 +7,14 @@ use std::time::Duration;
 use client::{Bucket, PutError, PutOptions, Receipt, Resumable, Resumed};
 use env::{Clock, Env};
 use futures_util::future::OptionFuture;
+use proto::limits::INLINE_BYTES_MAX;
 use proto::wire;
 use simhost::SimEnv;
 
 use super::availability::Need;
 use super::choice::{SourceBehaviour, key_name};
 use super::outcome::{self, ledger_receipt, precondition};
-use super::running::RunningOperation;
+use super::running::{Limit, RunningOperation};
 use super::source::ValueSource;
 use super::verify::VALUE;
 use super::worker::{Service, Worker};
@@ -43,7 +44,12 @@ impl Worker {
         let source = ValueSource::new(value, size, behaviour, self.env.clock().clone());
         let ended = source.ended();
         let idle = self.timeout() + behaviour.stalls();
-        let limit = self.limit(idle, size, size, behaviour.takes());
+        let limit = if size <= INLINE_BYTES_MAX as u64 {
+            // The object needs only its bytes and one commit.
+            Limit::call(idle + behaviour.takes())
+        } else {
+            self.limit(idle, size, behaviour.takes())
+        };
         let mut begun = self.begin(&key, Op::Put { value, size, condition }, limit);
         begun.fed_by(ended.clone());
         let options = PutOptions { timeout: Some(idle), ..self.put_options(value, size, condition) };
@@ -85,7 +91,7 @@ impl Worker {
     ) -> Service {
         let key = key_name(number);
         let value = lock(&self.cluster.ledger).new_value();
-        let limit = self.limit(self.timeout(), size.max(1 << 20), 2 * size, 6 * self.timeout());
+        let limit = self.limit(self.timeout(), 2 * size, 6 * self.timeout());
         let begun = self.begin(&key, Op::Put { value, size, condition }, limit);
         let PutOptions { user_metadata, precondition, .. } = self.put_options(value, size, condition);
         let put = async |upload: Resumable<SimEnv>| {

@@ -73,12 +73,7 @@ impl Worker {
         loop {
             // Until the first piece arrives, the stream may change to a newer version of the object.
             let bytes = stream.range().end.saturating_sub(stream.range().start);
-            begun.set_limit(self.limit(
-                self.timeout(),
-                stream.info().size,
-                bytes,
-                self.timeout() + behaviour.rest,
-            ));
+            begun.set_limit(self.limit(self.timeout(), bytes, self.timeout() + behaviour.rest));
             match stream.next().await {
                 Ok(Some(bytes)) => {
                     if self.take(&key, &stream, range.as_ref(), &mut taken, &bytes).is_none() {

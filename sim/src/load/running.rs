@@ -49,10 +49,6 @@ impl Limit {
 
     /// The limit for a put or get of this many stripes. `extra` is the time that the client itself adds.
     pub(super) fn stripes(timeout: Duration, stripes: u32, extra: Duration) -> Self {
-        if stripes == 0 {
-            // The object is in the metadata record, so it needs only its bytes and one commit.
-            return Self::of(timeout + extra, timeout + extra);
-        }
         let whole = timeout.saturating_mul(stripes.saturating_mul(PER_STRIPE).saturating_add(FRUITLESS));
         let calm = timeout.saturating_mul(stripes.saturating_add(CALM));
         Self::of(whole + extra, calm + extra)
@@ -212,8 +208,9 @@ impl RunningOperation {
         self.source = Some(source);
     }
 
-    /// Sets a new limit when more is known about the operation.
+    /// Sets a new limit when more is known about the operation. The part before this call is judged by the former limit.
     pub(super) fn set_limit(&self, limit: Limit) {
+        self.note_if_slow();
         if let Some(entry) = lock(&self.workload.running.0).entries.get_mut(&self.number) {
             entry.limit = limit;
         }
@@ -250,15 +247,16 @@ impl RunningOperation {
                 lock(&self.cluster.ledger).end_page(index, page, now);
             }
         }
-        self.leave(now);
+        self.note_if_slow();
+        lock(&self.workload.running.0).entries.remove(&self.number);
     }
 
-    fn leave(&self, now: Duration) {
+    fn note_if_slow(&self) {
         let took = self.env.clock().now().since(self.started);
         let mut table = lock(&self.workload.running.0);
-        let Some(entry) = table.entries.remove(&self.number) else { return };
-        if took > entry.limit.whole {
-            table.slow.push(Slow { entry, ended: now, took });
+        if let Some(entry) = table.entries.get(&self.number).filter(|entry| took > entry.limit.whole).cloned()
+        {
+            table.slow.push(Slow { entry, ended: self.cluster.world.now(), took });
         }
     }
 }

@@ -131,14 +131,13 @@ impl Worker {
         self.cluster.plan.tunables.timeout
     }
 
-    /// The time limit for a put or get of `bytes` bytes of an object of `size` bytes. The operation takes `extra`
-    /// by itself, and fails if no bytes arrive during `idle`.
-    pub(super) fn limit(&self, idle: Duration, size: u64, bytes: u64, extra: Duration) -> Limit {
+    /// The time limit for a put or get of `bytes` bytes in shards, where even a small object lies if it was an upload. The
+    /// operation takes `extra` by itself, and fails if no bytes arrive during `idle`.
+    pub(super) fn limit(&self, idle: Duration, bytes: u64, extra: Duration) -> Limit {
         let profile = &self.cluster.plan.profile;
         let stripe_bytes = u64::from(profile.shard_bytes) * u64::from(profile.k);
-        let is_inline = usize::try_from(size).is_ok_and(|size| size <= proto::limits::INLINE_BYTES_MAX);
         // One more stripe, because a range may begin in the middle of a stripe.
-        let stripes = if is_inline { 0 } else { bytes.div_ceil(stripe_bytes.max(1)).saturating_add(1) };
+        let stripes = bytes.div_ceil(stripe_bytes.max(1)).saturating_add(1);
         Limit::stripes(idle, u32::try_from(stripes).unwrap_or(u32::MAX), extra)
     }
 
