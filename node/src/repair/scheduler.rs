@@ -147,6 +147,9 @@ pub(crate) struct RepairScheduler {
     active: BTreeMap<Job, Kind>,
     /// The jobs that have failed, each with the code of its last failure.
     retries: BTreeMap<Job, (Retry, ErrorCode)>,
+    /// Failed jobs that are no longer offered. Other work may only have pushed them off the page. If their back-off began anew
+    /// each time, a few of them would take turns on the page for ever.
+    displaced: BTreeMap<Job, Retry>,
     /// When each job was first offered.
     offered: BTreeMap<Job, Monotonic>,
     /// Jobs that are not to be offered now, since they wait after a failure.
@@ -171,7 +174,7 @@ impl RepairScheduler {
     pub(crate) fn choose(&mut self, mut offers: Vec<Offer>, now: Monotonic) -> Vec<Offer> {
         let mut offered = std::mem::take(&mut self.held_back);
         offered.extend(offers.iter().map(|offer| offer.job));
-        self.retries.retain(|job, _| offered.contains(job) || self.active.contains_key(job));
+        self.displace_retries(&offered);
         self.offered.retain(|job, _| offered.contains(job) || self.active.contains_key(job));
         for job in offered {
             self.offered.entry(job).or_insert(now);
@@ -194,14 +197,24 @@ impl RepairScheduler {
         chosen
     }
 
+    fn displace_retries(&mut self, offered: &BTreeSet<Job>) {
+        let absent =
+            self.retries.extract_if(.., |job, _| !offered.contains(job) && !self.active.contains_key(job));
+        self.displaced.extend(absent.map(|(job, (retry, _))| (job, retry)));
+        if offered.is_empty() || self.displaced.len() > WAITING_MAX {
+            self.displaced.clear();
+        }
+    }
+
     /// Ends a job, with the code of its failure if it failed. Returns the number of consecutive failures.
     pub(crate) fn done(&mut self, job: &Job, failure: Option<ErrorCode>, now: Monotonic) -> u32 {
         self.active.remove(job);
+        let earlier = self.displaced.remove(job).unwrap_or_default();
         let Some(code) = failure else {
             self.retries.remove(job);
             return 0;
         };
-        let (retry, last) = self.retries.entry(*job).or_insert((Retry::default(), code));
+        let (retry, last) = self.retries.entry(*job).or_insert((earlier, code));
         retry.fail(now, BACK_OFF_MIN, BACK_OFF_MAX);
         *last = code;
         retry.failures()
@@ -374,6 +387,21 @@ mod tests {
         scheduler.done(&job, FAILED, at(3));
         scheduler.choose(Vec::new(), at(3));
         assert!(scheduler.retries.is_empty() && scheduler.active.contains_key(&fill(2).job));
+    }
+
+    /// A page has one job, and the first five jobs fail after three seconds each. The sixth still gets its turn.
+    #[test]
+    fn failing_jobs_do_not_hide_later_ones() {
+        let mut scheduler = RepairScheduler::default();
+        let at = |round: u64| Monotonic::new(Duration::from_secs(3 * round));
+        let is_reached = (0..40).any(|round| {
+            scheduler.waiting(at(round));
+            let first = (1..).map(fill).find(|offer| !scheduler.held_back.contains(&offer.job));
+            let chosen = scheduler.choose(Vec::from_iter(first), at(round));
+            scheduler.done(&chosen[0].job, FAILED, at(round + 1));
+            chosen == [fill(6)]
+        });
+        assert!(is_reached);
     }
 
     /// Valid work is parsed with the disk that it is for. Work that is not valid is left out, and the rest remains.

@@ -775,14 +775,8 @@ fn disks_share_a_page() {
     assert_eq!(fills(2), [(3, 10), (4, 2 * half - 10)]);
 }
 
-/// Fills that lack sources keep failing. They do not take the place of another disk's fills that can succeed.
-#[test]
-fn hopeless_fills_come_behind_those_of_other_disks() {
-    let mut cluster = Cluster::with_racks(3);
-    put_without(&mut cluster, "a", 1, 1);
-    put_without(&mut cluster, "b", 5, 2);
-    let first = |cluster: &Cluster| cluster.take(1, 2).fills.remove(0);
-    let fill = first(&cluster);
+/// Takes a source away from a fill of disk 1.
+fn lose_next_slot(cluster: &mut Cluster, fill: wire::FillExtent) {
     let placement = fill.placement.unwrap();
     assert_eq!(placement.places[fill.slot as usize].disk, 1);
     let slot = (fill.slot + 1) % 3;
@@ -791,8 +785,34 @@ fn hopeless_fills_come_behind_those_of_other_disks() {
         wire::SlotFilled { group: placement.group, extent: fill.extent, slot, disk, epoch: placement.epoch };
     let node = cluster.state.map().disks()[&proto::DiskId(disk)].node.0;
     cluster.done(Action::ReportWork(wire::ReportWork { node, lost: vec![lost], ..Default::default() }));
+}
+
+/// Fills that lack sources keep failing. They do not take the place of another disk's fills that can succeed.
+#[test]
+fn hopeless_fills_come_behind_those_of_other_disks() {
+    let mut cluster = Cluster::with_racks(3);
+    put_without(&mut cluster, "a", 1, 1);
+    put_without(&mut cluster, "b", 5, 2);
+    let first = |cluster: &Cluster| cluster.take(1, 2).fills.remove(0);
+    let fill = first(&cluster);
+    lose_next_slot(&mut cluster, fill);
     let fill = first(&cluster);
     assert_eq!(fill.placement.unwrap().places[fill.slot as usize].disk, 2);
+}
+
+#[test]
+fn hopeless_fills_come_behind_rebuilds() {
+    let mut cluster = Cluster::with_racks(3);
+    put_without(&mut cluster, "a", 1, 1);
+    let fill = cluster.take(1, 1).fills.remove(0);
+    lose_next_slot(&mut cluster, fill);
+    assert_eq!(cluster.take(1, 1).fills.len(), 1);
+    let group = cluster.state.map().groups_on(proto::DiskId(2)).next().unwrap();
+    let slot = group.slot_on(proto::DiskId(2)).unwrap().0.0.into();
+    let step = wire::MoveSlot { group: group.id.0, slot, epoch: group.epoch.0, to_disk: 1, task: 0 };
+    cluster.done(Action::MoveSlot(step));
+    assert_eq!(cluster.take(1, 1).rebuilds.len(), 1);
+    assert_eq!(cluster.take(1, 2).fills.len(), 1);
 }
 
 /// Deletions that wait for an absent disk do not hide later deletions from other disks.

@@ -63,8 +63,8 @@ pub fn has_work(state: &MetaState, node: NodeId) -> bool {
 /// `cursors` are those of the node's previous request. The reply leaves out work that the node postpones, slots whose move is
 /// paused, drops of whole slots whose new disk is not whole yet, and drops that `batching` holds back.
 ///
-/// Fills without `k` readable slots come behind the other fills of all disks. They succeed only where a shard was taken for lost
-/// and is whole all the same.
+/// Fills without `k` readable slots come behind the other fills and the rebuilds of all disks. They succeed only where a shard
+/// was taken for lost and is whole all the same.
 ///
 /// # Errors
 ///
@@ -84,15 +84,10 @@ pub fn assign_work(
     let waiting: Waiting = request.waiting.iter().take(WAITING_MAX).map(key).collect();
     let mut reply = wire::TakeWorkReply::default();
     let work = state.work();
-    let disks = least_first(state, node, |disk| work.fills(disk).map(|(_, count)| count).sum());
+    let filling = least_first(state, node, |disk| work.fills(disk).map(|(_, count)| count).sum());
     let mut without_sources = BTreeMap::new();
-    share_out(disks.clone(), limit.div_ceil(2), &mut reply.fills, |disk, limit, fills| {
+    share_out(filling.clone(), limit.div_ceil(2), &mut reply.fills, |disk, limit, fills| {
         without_sources.insert(disk, take_fills(state, kv, disk, limit, (cursors, &waiting), fills)?);
-        Ok(())
-    })?;
-    share_out(disks, limit.div_ceil(2), &mut reply.fills, |disk, limit, fills| {
-        let room = limit.saturating_sub(fills.len());
-        fills.extend(without_sources.remove(&disk).into_iter().flatten().take(room));
         Ok(())
     })?;
     let disks = least_first(state, node, |disk| work.rebuilds(disk).map(|_| 1_u64).sum());
@@ -100,9 +95,15 @@ pub fn assign_work(
     share_out(disks, left.div_ceil(2), &mut reply.rebuilds, |disk, limit, rebuilds| {
         take_rebuilds(state, kv, disk, limit, &waiting, rebuilds)
     })?;
+    let left = limit.saturating_sub(reply.rebuilds.len());
+    share_out(filling, left.div_ceil(2), &mut reply.fills, |disk, limit, fills| {
+        let room = limit.saturating_sub(fills.len());
+        fills.extend(without_sources.remove(&disk).into_iter().flatten().take(room));
+        Ok(())
+    })?;
     let due = |disk| work.drops(disk).filter(|(group, count)| batching.is_due(*group, *count));
     let disks = least_first(state, node, |disk| due(disk).map(|(_, count)| count).sum());
-    let left = left.saturating_sub(reply.rebuilds.len());
+    let left = left.saturating_sub(reply.fills.len());
     share_out(disks, left, &mut reply.drops, |disk, limit, drops| {
         take_drops(state, kv, disk, due(disk), limit, cursors, drops)
     })?;
