@@ -18,6 +18,8 @@ pub struct Ended {
     pub probe: &'static str,
     /// True if the metadata service was unavailable.
     pub is_unavailable: bool,
+    /// True if the call was refused for another reason than its condition, its age or the absence of its object.
+    pub is_refused: bool,
     /// The remedy that the error suggests to the caller.
     pub remedy: Remedy,
     /// The error code of the cluster, if there is one.
@@ -25,7 +27,7 @@ pub struct Ended {
 }
 
 const fn ended(outcome: Outcome, probe: &'static str) -> Ended {
-    Ended { outcome, probe, is_unavailable: false, remedy: Remedy::Retry, code: None }
+    Ended { outcome, probe, is_unavailable: false, is_refused: false, remedy: Remedy::Retry, code: None }
 }
 
 impl Ended {
@@ -81,8 +83,7 @@ pub fn of_delete(error: &DeleteError) -> Ended {
     how.with(error.remedy(), error.code())
 }
 
-/// The result of a failed get or head. During faults, any object may be unavailable. After the last fault, another
-/// checker tests whether objects are readable.
+/// The result of a failed get or head. Other checkers judge whether the faults explain the failure.
 pub fn of_get(error: &GetError) -> Ended {
     let how = match error {
         GetError::NoSuchObject(_) => ended(Outcome::Read(None), "a get found nothing"),
@@ -108,7 +109,8 @@ pub fn of_service(error: &Error) -> Ended {
         Error::Unavailable(_) => "an operation failed: the metadata service was not available",
         Error::Invalid(_) | Error::Refused(_) => "an operation was refused",
     };
-    Ended { is_unavailable, ..ended(Outcome::Failed, probe) }.with(error.remedy(), error.code())
+    Ended { is_unavailable, is_refused: !is_unavailable, ..ended(Outcome::Failed, probe) }
+        .with(error.remedy(), error.code())
 }
 
 /// Converts a receipt for the ledger.

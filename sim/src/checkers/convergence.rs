@@ -71,7 +71,8 @@ async fn whole_within(cluster: &Cluster, limit: Duration, worst: Health) {
 
 /// Whether some extent cannot be decoded, and the extents of all other groups are complete. A slot of its own group is never whole.
 fn lacks_only_lost_data(cluster: &Cluster) -> bool {
-    let (Some(latest), disks) = (oracle::latest(cluster), oracle::disks(cluster)) else { return false };
+    let Some(latest) = oracle::latest(cluster) else { return false };
+    let disks = oracle::disks(cluster);
     let committed = latest.committed();
     let lost =
         Vec::from_iter(committed.iter().filter(|it| !latest.is_decodable(&disks, it)).map(|it| it.group.id));
@@ -119,7 +120,8 @@ fn state_amiss(cluster: &Cluster, latest: &oracle::Metadata, worst: Health) -> R
         return Err(format!("{} slots are being rebuilt, of {group:?}", machine.slots_rebuilding()));
     }
     if let Some(first) = machine.groups_below_policy().first() {
-        let (count, first) = (machine.groups_below_policy().len(), &machine.map().groups()[first]);
+        let count = machine.groups_below_policy().len();
+        let first = &machine.map().groups()[first];
         return Err(format!("{count} groups are below policy, such as {first:?}"));
     }
     if totals.deleted_versions > 0 {

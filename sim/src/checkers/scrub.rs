@@ -131,7 +131,8 @@ fn shards_to_read(cluster: &Cluster) -> BTreeMap<DiskUuid, Readable> {
         extent.is_promised(shard.slot) && disk.and_then(|disk| latest.disk_uuid(disk)) == Some(uuid)
     };
     let mut readable = BTreeMap::new();
-    for (uuid, mut disk) in oracle::disks(cluster).by_uuid {
+    for (uuid, disk) in oracle::disks(cluster).by_uuid {
+        let mut disk = Arc::unwrap_or_clone(disk);
         let Some(node) = cluster.nodes().into_iter().find(|node| node.id == disk.node) else { continue };
         let Some(device) = node.process.host().disk(&disk.path) else { continue };
         disk.places.retain(|shard, _| is_promised(uuid, shard));

@@ -141,7 +141,9 @@ fn undecodable_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>, trusts_marks
     for (uuid, shard) in damage.damaged.iter().filter(|_| trusts_marks) {
         let is_marked =
             committed.iter().any(|it| it.id == shard.extent && it.missing & 1 << shard.slot.0 != 0);
-        disks.by_uuid.get_mut(uuid).filter(|_| !is_marked).map(|disk| disk.shards.insert(*shard, true));
+        if !is_marked && let Some(disk) = disks.by_uuid.get_mut(uuid) {
+            Arc::make_mut(disk).shards.insert(*shard, true);
+        }
     }
     committed.iter().find(|extent| !latest.is_decodable(&disks, extent)).map(|extent| extent.id)
 }

@@ -55,12 +55,10 @@ pub(super) fn can_heal(cluster: &Cluster, latest: &Metadata) -> bool {
 
 /// Returns true if a group of each profile has legal places on the disks that exist and are in service.
 pub(crate) fn has_places(cluster: &Cluster, latest: &Metadata) -> bool {
-    let (map, found) = (latest.machine.map(), oracle::disks(cluster).by_uuid);
-    let serves =
-        |disk: &&placement::Disk| disk.duty == AdminState::InService && found.contains_key(&disk.uuid);
-    let rack_of = |id| cluster.nodes().iter().find(|node| node.id == id).map_or(0, |node| node.rack);
-    let usable =
-        Vec::from_iter(map.disks().values().filter(serves).map(|disk| (rack_of(disk.node), disk.node, 1)));
+    let map = latest.machine.map();
+    let found = oracle::disks(cluster).by_uuid;
+    let serving = map.disks().values().filter(|disk| disk.duty == AdminState::InService);
+    let usable = Vec::from_iter(serving.filter_map(|disk| Some((found.get(&disk.uuid)?.rack, disk.node, 1))));
     map.profiles().values().all(|profile| fits(&usable, profile, 1))
 }
 

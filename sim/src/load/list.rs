@@ -3,7 +3,6 @@
 use client::{Bucket, ListOptions};
 use simhost::SimEnv;
 
-use super::availability::Need;
 use super::choice::key_name;
 use super::outcome;
 use super::running::{Limit, RunningKind, RunningOperation};
@@ -45,9 +44,7 @@ impl Worker {
                 }
                 Err(error) => {
                     let ended = outcome::of_service(&error);
-                    if ended.is_unavailable {
-                        self.unanswered(&begun, Need::Nothing, &error);
-                    }
+                    self.judge_service(&begun, &ended, &error);
                     begun.end_page(None);
                     self.cluster.world.probe(ended.probe);
                     retries += 1;

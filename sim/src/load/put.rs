@@ -8,7 +8,7 @@ use client::{Bucket, PutError, PutOptions, Receipt, Resumable, Resumed};
 use env::{Clock, Env};
 use futures_util::future::OptionFuture;
 use proto::limits::INLINE_BYTES_MAX;
-use proto::wire;
+use proto::{ErrorCode, wire};
 use simhost::SimEnv;
 
 use super::availability::Need;
@@ -19,7 +19,6 @@ use super::source::ValueSource;
 use super::verify::VALUE;
 use super::worker::{Service, Worker};
 use crate::history::{Condition, Op, Outcome, ValueId};
-use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
 
@@ -133,6 +132,10 @@ impl Worker {
             Ok(None) => drop(begun),
             Err(error) => {
                 self.check_put_error(&begun, &error);
+                // A cluster at level 1 has no uploads, and the first put may have ended this one.
+                if !matches!(error.code(), Some(ErrorCode::UpgradeNeeded | ErrorCode::NoSuchUpload)) {
+                    self.judge_service(&begun, &outcome::of_put(&error), &error);
+                }
                 drop(begun);
                 OptionFuture::from(id.map(|id| bucket.abort_upload(&key.name, id))).await;
             }
@@ -199,7 +202,6 @@ impl Worker {
             PutError::NotDurable { .. } | PutError::PlacementChanged(_) | PutError::DeadlineExceeded(_) => {
                 self.unanswered(begun, Need::Places, error);
             }
-            PutError::Service(client::Error::Refused(_)) => self.cluster.findings.excuse(Excuse::NoRoom),
             _ => {}
         }
     }

@@ -19,6 +19,7 @@ use super::workload::INTEGRITY;
 use super::workload::Workload;
 use crate::history::{Condition, Key, Op, Outcome, ValueId};
 use crate::world::cluster::Cluster;
+use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
 use crate::world::verdict::Kind;
@@ -157,6 +158,21 @@ impl Worker {
         availability::judge(&self.cluster, &self.env.life().host(), begun.began(), need, error);
     }
 
+    /// Judges an operation that the metadata service has not carried out. Only a lack of room or a fault explains that.
+    pub(super) fn judge_service(
+        &self,
+        begun: &RunningOperation,
+        ended: &Ended,
+        error: &dyn std::error::Error,
+    ) {
+        use ErrorCode::{ClusterFull, NoLegalPlace, QuotaExceeded};
+        if ended.is_refused && matches!(ended.code, Some(ClusterFull | NoLegalPlace | QuotaExceeded)) {
+            self.cluster.findings.excuse(Excuse::NoRoom);
+        } else if ended.is_refused || ended.is_unavailable {
+            self.unanswered(begun, Need::Nothing, error);
+        }
+    }
+
     /// Records an operation that ended without success.
     pub(super) fn failed(
         &self,
@@ -168,9 +184,7 @@ impl Worker {
         let code = ended.code.map_or("no code", ErrorCode::name);
         self.cluster.world.tell(Some(host), || format!("{} ({code}): {error}", ended.probe));
         self.cluster.world.probe(ended.probe);
-        if ended.is_unavailable {
-            self.unanswered(&begun, Need::Nothing, error);
-        }
+        self.judge_service(&begun, &ended, error);
         // The zombie's copy of a command is an attempt of which the client knows nothing. It may arrive when there is room again.
         let may_come_again = self.cluster.plan.has(FaultClass::LateRequests)
             && matches!(ended.code, Some(ErrorCode::ClusterFull | ErrorCode::QuotaExceeded));

@@ -232,7 +232,7 @@ async fn salvage(
     Salvage::new(operator.clone(), options).await?.run(note).await?;
     for info in lost {
         let fates = Vec::from_iter(fates.iter().filter(|(key, _)| *key == info.key));
-        let is_back = has_content(bucket, info).await;
+        let is_back = has_content(cluster, bucket, info).await;
         ensure!(
             matches!(is_back, Ok(true)),
             "{} is not back: {is_back:?}; the salvage says {fates:?}",
@@ -245,13 +245,13 @@ async fn salvage(
 
 /// Reads an object from before the backup. It is out of reach while too many of its slots are not where the restored map has them.
 async fn read_old(cluster: &Cluster, bucket: &Bucket<SimEnv>, info: &ObjectInfo) -> Checked {
-    let read = has_content(bucket, info).await;
+    let read = has_content(cluster, bucket, info).await;
     if matches!(read, Ok(false)) {
         cluster.findings.report(
             &cluster.world,
             Kind::Correctness,
             RESTORED,
-            format!("{} has wrong bytes", info.key),
+            format!("{} has the bytes of another version", info.key),
         );
     }
     let latest = metadata(cluster)?;
@@ -265,12 +265,26 @@ async fn read_old(cluster: &Cluster, bucket: &Bucket<SimEnv>, info: &ObjectInfo)
     Ok(())
 }
 
-/// Whether the key has the bytes of this version.
-async fn has_content(bucket: &Bucket<SimEnv>, info: &ObjectInfo) -> Result<bool, GetError> {
+/// Whether the key has the bytes of this version. Bytes that do not belong to the returned version are a finding at once.
+async fn has_content(
+    cluster: &Cluster,
+    bucket: &Bucket<SimEnv>,
+    info: &ObjectInfo,
+) -> Result<bool, GetError> {
     let mut stream = bucket.get(&info.key, Default::default()).await?;
     let mut bytes = Vec::new();
     while let Some(piece) = stream.next().await? {
         bytes.extend_from_slice(&piece);
+    }
+    let mut crc = codec::Crc32c::new();
+    crc.update(&bytes);
+    if crc.finish() != stream.info().crc32c {
+        cluster.findings.report(
+            &cluster.world,
+            Kind::Correctness,
+            RESTORED,
+            format!("{} has wrong bytes", info.key),
+        );
     }
     Ok(verify::is_content_of(info, &bytes))
 }

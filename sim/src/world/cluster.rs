@@ -13,12 +13,13 @@ use proto::{BucketName, ByteSize, Failure, Identity, Label, MetaId, NodeId, Tena
 use s3::KeyRing;
 use simdaemons::{MetaServer, StorageNode};
 use simhost::kv::{KvAct, KvBugs};
-use simhost::{Death, DiskDevice, Host, SimEnv, World};
+use simhost::{Death, Host, SimEnv, World};
 
 use crate::history::Ledger;
 use crate::world::fault_class::FaultClass;
 use crate::world::fault_state::FaultState;
 use crate::world::late_state::LateState;
+use crate::world::oracle::Surveyed;
 use crate::world::plan::{NodePlan, Plan};
 use crate::world::process::{Process, SECOND_PORT, lock};
 use crate::world::traffic::Traffic;
@@ -97,8 +98,8 @@ pub struct Cluster {
     pub ledger: Mutex<Ledger>,
     /// Number of the operations that the ledger does not record, and of the acknowledged ones among them.
     pub(crate) other_operations: Mutex<(u64, u64)>,
-    /// The disks that the oracle has opened before.
-    pub(super) opened: Mutex<Vec<DiskDevice>>,
+    /// The last survey of each disk that the oracle has opened.
+    pub(super) surveys: Mutex<Vec<Arc<Surveyed>>>,
     /// The file with the sealing keys. Some runs begin with only a legacy key.
     pub(crate) sealing: Mutex<KeyRing>,
     observers: Arc<Mutex<Vec<Observer>>>,
@@ -160,7 +161,7 @@ impl Cluster {
             findings: Findings::default(),
             ledger: Mutex::default(),
             other_operations: Mutex::default(),
-            opened: Mutex::default(),
+            surveys: Mutex::default(),
             observers: Arc::default(),
             metas: Mutex::default(),
             nodes: Mutex::default(),
@@ -259,7 +260,8 @@ impl Cluster {
         let weak = Arc::downgrade(&meta);
         let observers = self.observers.clone();
         meta.process.host().kvs().set_witness(Arc::new(move |store: &str, act: KvAct<'_>| {
-            let (Some(meta), observers) = (weak.upgrade(), lock(&observers).clone()) else { return };
+            let Some(meta) = weak.upgrade() else { return };
+            let observers = lock(&observers).clone();
             observers.iter().for_each(|observe| observe(&meta, store, act));
         }));
         lock(&self.metas).push(meta.clone());

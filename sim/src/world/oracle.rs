@@ -179,10 +179,11 @@ impl Metadata {
 /// The present disks of the cluster.
 pub struct Disks {
     /// All formatted disks with their contents.
-    pub by_uuid: BTreeMap<DiskUuid, Surveyed>,
+    pub by_uuid: BTreeMap<DiskUuid, Arc<Surveyed>>,
 }
 
 /// The contents of a disk.
+#[derive(Clone)]
 pub struct Surveyed {
     /// The node of the disk.
     pub node: NodeId,
@@ -198,6 +199,8 @@ pub struct Surveyed {
     pub places: BTreeMap<ShardName, RecordPlace>,
     /// The complete survey.
     pub survey: Inventory,
+    /// The revision of the device, and the index. The survey holds until one of them changes.
+    source: (u64, Option<ForensicKv>),
 }
 
 /// Reads all present disks without changing them, and without virtual time. No fault may keep a formatted disk from opening.
@@ -207,14 +210,15 @@ pub fn disks(cluster: &Cluster) -> Disks {
         for device in
             node.disks.iter().filter_map(|path| node.process.host().disk(path)).filter(|it| !it.is_gone())
         {
-            let mut opened = lock(&cluster.opened);
-            let was_opened = opened.iter().any(|known| known.is(&device));
-            match look_at(&node, &device) {
+            let mut surveys = lock(&cluster.surveys);
+            let last = surveys.iter().find(|last| last.device.is(&device));
+            match look_at(&node, &device, last) {
                 Ok(surveyed) => {
-                    opened.extend((!was_opened).then_some(device));
+                    surveys.retain(|last| !last.device.is(&device));
+                    surveys.push(surveyed.clone());
                     by_uuid.insert(surveyed.survey.superblock.uuid, surveyed);
                 }
-                Err(problem) if was_opened => {
+                Err(problem) if last.is_some() => {
                     let text = format!("node {} {} no longer opens: {problem}", node.id, device.path());
                     cluster.findings.report(&cluster.world, Kind::Correctness, WRECKS, text);
                 }
@@ -225,10 +229,17 @@ pub fn disks(cluster: &Cluster) -> Disks {
     Disks { by_uuid }
 }
 
-fn look_at(node: &NodeHost, device: &DiskDevice) -> Result<Surveyed, String> {
-    let index = node.process.host().kvs().forensic(&index_of(device.path()));
+fn look_at(
+    node: &NodeHost,
+    device: &DiskDevice,
+    last: Option<&Arc<Surveyed>>,
+) -> Result<Arc<Surveyed>, String> {
+    let source = (device.revision(), node.process.host().kvs().forensic(&index_of(device.path())));
+    if let Some(last) = last.filter(|last| last.source == source) {
+        return Ok(last.clone());
+    }
     let survey = quietly(async {
-        match index {
+        match &source.1 {
             Some(index) => open_with(device.forensic(), index.scratch()).await?.inventory().await,
             None => open(device.forensic()).await?.inventory().await,
         }
@@ -238,7 +249,7 @@ fn look_at(node: &NodeHost, device: &DiskDevice) -> Result<Surveyed, String> {
     let places = survey.shards.iter().map(|shard| (shard.name, shard.place.clone())).collect();
     let path = device.path().to_owned();
     let device = device.clone();
-    Ok(Surveyed { node: node.id, rack: node.rack, path, device, shards, places, survey })
+    Ok(Arc::new(Surveyed { node: node.id, rack: node.rack, path, device, shards, places, survey, source }))
 }
 
 /// Reads bytes of a file, without the code of a node.

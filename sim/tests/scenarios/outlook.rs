@@ -67,7 +67,7 @@ fn the_forecast_of_a_repair_comes_true() {
                 .into_values()
                 .filter(|disk| disk.node != NodeId(5));
             disks
-                .flat_map(|disk| disk.places.into_values())
+                .flat_map(|disk| disk.places.clone().into_values())
                 .map(|place| place.shard.end - place.shard.start)
                 .sum::<u64>()
         };

@@ -124,14 +124,18 @@ impl Image {
     }
 
     fn copy_to(&self, offset: u64, to: &mut [u8]) {
-        to.fill(0);
         let end = offset.saturating_add(to.len() as u64);
+        let mut filled = 0;
         for (page, data) in self.pages.range(offset / PAGE_BYTES..end.div_ceil(PAGE_BYTES)) {
             let start = page * PAGE_BYTES;
-            let (from, until) = (offset.max(start), end.min(start + PAGE_BYTES));
-            to[index(from - offset)..index(until - offset)]
+            let from = offset.max(start);
+            let until = end.min(start + PAGE_BYTES);
+            to[filled..index(from - offset)].fill(0);
+            filled = index(until - offset);
+            to[index(from - offset)..filled]
                 .copy_from_slice(&data[index(from - start)..index(until - start)]);
         }
+        to[filled..].fill(0);
     }
 
     fn edit(&mut self, range: &Range<u64>, edit: &mut impl FnMut(u64, &mut u8)) {

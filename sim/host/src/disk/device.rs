@@ -252,6 +252,11 @@ impl DiskDevice {
         done
     }
 
+    /// A number that stays the same only while the files that processes see do not change.
+    pub fn revision(&self) -> u64 {
+        self.with(|state| state.revision)
+    }
+
     /// Returns true if both are the same disk.
     pub fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)

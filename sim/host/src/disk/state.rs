@@ -68,6 +68,8 @@ pub(super) struct State {
     pub(super) read_only: bool,
     /// The number of times that anything was damaged at rest, even if it has been overwritten since.
     pub(super) defects: u64,
+    /// Rises whenever the files that processes see may have changed.
+    pub(super) revision: u64,
     pub(super) removed: bool,
     pub(super) stuck: bool,
     /// The time at which an operation first found the disk stuck.
@@ -206,6 +208,7 @@ impl State {
     /// Executes a change. Returns the file that it created or changed.
     pub(super) fn apply(&mut self, change: Change) -> Result<FileNumber> {
         self.check()?;
+        self.revision += 1;
         match change {
             Change::Write { file, transfers } => {
                 for (offset, data) in transfers {
@@ -301,6 +304,7 @@ impl State {
     }
 
     fn tidy_all(&mut self) {
+        self.revision += 1;
         let all: Vec<FileNumber> = self.files.keys().copied().collect();
         all.into_iter().for_each(|file| self.tidy(file));
     }
@@ -346,6 +350,7 @@ impl State {
 
     /// Ends a flush of names.
     pub(super) fn end_name_flush(&mut self, began: u64, failed: Option<&Stream>) {
+        self.revision += 1;
         let passes_over_inherited = self.bugs.inherited_flush_lies;
         for file in self.names.end_flush(began, failed, passes_over_inherited) {
             self.tidy(file);
@@ -356,6 +361,7 @@ impl State {
     pub(super) fn damage(&mut self, name: &FileName, damage: &Damage) -> bool {
         let is_done = self.try_damage(name, damage).is_some();
         self.defects += u64::from(is_done);
+        self.revision += 1;
         is_done
     }
 
@@ -394,6 +400,7 @@ impl State {
 
     /// Removes all files.
     pub(super) fn empty(&mut self) {
+        self.revision += 1;
         self.names = Names::default();
         self.files.clear();
         self.under_way.clear();

@@ -10,7 +10,7 @@ use super::store::Store;
 use super::tables::{Reversal, Tables};
 
 /// The content of a store at one moment, as the host's processes saw it, durable or not. Later changes are not visible.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForensicKv(pub(super) Tables);
 
 impl ForensicKv {

@@ -14,8 +14,8 @@ type Rows = BTreeMap<Bytes, Bytes>;
 type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 /// Tables by name, rows by key.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Tables(BTreeMap<Table, Arc<Rows>>);
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Tables(Arc<BTreeMap<Table, Arc<Rows>>>);
 
 /// The data to undo a change.
 #[derive(Debug)]
@@ -30,8 +30,12 @@ impl Tables {
     /// Adds the missing tables, without rows.
     pub(super) fn add(&mut self, tables: &[Table]) {
         for table in tables {
-            self.0.entry(table).or_default();
+            self.table_mut(table);
         }
+    }
+
+    fn table_mut(&mut self, table: Table) -> &mut Arc<Rows> {
+        Arc::make_mut(&mut self.0).entry(table).or_default()
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = (Table, &Rows)> {
@@ -96,13 +100,13 @@ impl Tables {
         for reversal in reversals.iter().rev() {
             match reversal {
                 Reversal::Row(table, key, before) => drop(self.set(table, key, before.clone())),
-                Reversal::Table(table, rows) => drop(self.0.insert(table, rows.clone())),
+                Reversal::Table(table, rows) => *self.table_mut(table) = rows.clone(),
             }
         }
     }
 
     fn set(&mut self, table: Table, key: &Bytes, value: Option<Bytes>) -> Option<Bytes> {
-        let rows = Arc::make_mut(self.0.entry(table).or_default());
+        let rows = Arc::make_mut(self.table_mut(table));
         match value {
             Some(value) => rows.insert(key.clone(), value),
             None => rows.remove(key),
@@ -111,7 +115,7 @@ impl Tables {
 
     fn delete_range(&mut self, table: Table, range: &KeyRange, reversals: &mut Vec<Reversal>) {
         let Some(bounds) = bounds(range) else { return };
-        let rows = self.0.entry(table).or_default();
+        let rows = self.table_mut(table);
         if *range == KeyRange::all() {
             reversals.push(Reversal::Table(table, std::mem::take(rows)));
             return;

@@ -52,7 +52,7 @@ const NAMED: usize = 3;
 /// Damages a copy of the next disk, and opens it.
 pub(super) fn check(cluster: &Cluster, disks: &Disks, turn: usize) {
     let draws = cluster.world.stream(NAME).fork(&turn.to_string());
-    let all: Vec<&Surveyed> = disks.by_uuid.values().collect();
+    let all = Vec::from_iter(disks.by_uuid.values());
     let Some(disk) = draws.pick(&all) else { return };
     let Some((host, device)) = device(cluster, disk) else { return };
     let copy = device.copy();

@@ -85,7 +85,7 @@ pub async fn serve_corrupt_disks(cluster: &Cluster) {
 
 async fn serve(cluster: &Cluster, host: &Host, draws: &Stream) -> Result<(), String> {
     let disks = oracle::disks(cluster);
-    let all: Vec<&Surveyed> = disks.by_uuid.values().collect();
+    let all = Vec::from_iter(disks.by_uuid.values());
     let Some(disk) = draws.pick(&all) else { return Ok(()) };
     let Some((owner, device)) = super::device(cluster, disk) else { return Ok(()) };
     let Some(index) = owner.kvs().forensic(&index_of(&disk.path)) else { return Ok(()) };

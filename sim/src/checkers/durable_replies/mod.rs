@@ -310,7 +310,8 @@ fn last_of(append: &wire::RaftAppend) -> Option<wire::LogId> {
 
 /// After every change of its stores, a metadata server must be able to start from them.
 fn watch(cluster: &Arc<Cluster>, host: &Host) {
-    let (weak, id) = (Arc::downgrade(cluster), host.id());
+    let weak = Arc::downgrade(cluster);
+    let id = host.id();
     cluster.observe(move |meta, store, act| {
         if let Some(cluster) = weak.upgrade().filter(|_| meta.process.host().id() == id) {
             report(&cluster, id, metas::acted(meta.process.host().kvs(), store, act));
@@ -325,7 +326,8 @@ fn watch_node(cluster: &Arc<Cluster>, host: &Host) {
             report(&cluster, id, with_machine(&cluster, id, rule));
         }
     };
-    let (weak, id) = (Arc::downgrade(cluster), host.id());
+    let weak = Arc::downgrade(cluster);
+    let id = host.id();
     host.kvs().set_witness(Arc::new(move |store: &str, act: KvAct<'_>| {
         if matches!(act, KvAct::Written(_)) {
             with_host(&weak, id, &|host| nodes::not_ahead(host, store));

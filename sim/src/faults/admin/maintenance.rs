@@ -71,7 +71,8 @@ pub(in super::super) fn maintain(fault: &Fault<'_>) -> Outcome {
 async fn watch(cluster: &Cluster, nodes: &BTreeSet<NodeId>, time: Duration) {
     // Other operators move slots without a task.
     let is_judged = !cluster.plan.has(FaultClass::MoveSlots) && !cluster.plan.has(FaultClass::StrikeMove);
-    let (began, tunables) = (cluster.world.now(), &cluster.plan.tunables);
+    let began = cluster.world.now();
+    let tunables = &cluster.plan.tunables;
     let mut before = BTreeSet::new();
     while cluster.world.now() < began + time {
         cluster.world.sleep(LOOK).await;

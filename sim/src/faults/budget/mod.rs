@@ -173,7 +173,7 @@ impl View {
         shards: &BTreeSet<ShardName>,
     ) -> Result<(), String> {
         self.destroy(cluster, &shards.iter().map(|shard| (disk, *shard)).collect())?;
-        if let Some(surveyed) = self.disks.by_uuid.get_mut(&disk) {
+        if let Some(surveyed) = self.disks.by_uuid.get_mut(&disk).map(Arc::make_mut) {
             surveyed.shards.extend(shards.iter().map(|shard| (*shard, false)));
         }
         Ok(())

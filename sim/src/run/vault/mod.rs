@@ -354,7 +354,7 @@ impl Sites {
         for of in found.keys() {
             // The expiry rules of a bucket work again.
             let rows = || model::rows_of(lock(&self.model).sites[site].own(), of).clone();
-            self.persist(async || reads::read(&self.operators[site], of, 0, &rows()).await).await?;
+            self.persist(async || self.read(&self.operators[site], of, 0, &rows()).await).await?;
         }
         Ok(())
     }

@@ -10,10 +10,11 @@ use vault::{Check, CheckState, Link, Restore, RestoreCounts};
 
 use super::contents::{Rows, own};
 use super::model::rows_of;
-use super::{MAIN, SECOND_SITE, Sites};
+use super::{MAIN, SECOND_SITE, Sites, report};
+use crate::checkers::vault::HONEST;
 use crate::history::verify::VALUE;
 use crate::history::{ValueId, content};
-use crate::model::{Checked, ensure, same, same_entries};
+use crate::model::{Checked, same, same_entries};
 use crate::run::attack::clients::bytes_of;
 use crate::world::cluster::{BUCKET, TENANT};
 use crate::world::oracle;
@@ -40,7 +41,7 @@ impl Sites {
         let (vault, link) = (self.operators[site].clone(), Link::new(Vec::new()));
         let check = Arc::new(Check { vault, link, sample: Some(2), sealing: None });
         for (of, point, rows) in self.lasting_points(site) {
-            read(&self.operators[site], &of, point.number, &rows).await?;
+            self.read(&self.operators[site], &of, point.number, &rows).await?;
             let mut state = CheckState::default();
             check.point(&of, &point, &mut state, &mut |_| {}).await?;
             same("the findings of a check", state.findings, Vec::new())?;
@@ -119,28 +120,39 @@ impl Sites {
         self.persist(async || {
             let found = self.rows_of_main(&restore.into)?;
             same_entries("restored object", &objects(&found), &objects(rows))?;
-            read(&restore.target, &restore.into, 0, &found).await
+            self.read(&restore.target, &restore.into, 0, &found).await
         })
         .await
     }
-}
 
-/// Lists a point, or with the point 0 one of the site's own buckets, and reads each version.
-pub(super) async fn read(client: &Client, of: &Collection, point: u64, expected: &Rows) -> Checked {
-    let (mut rows, mut count) = (vault::Rows::new(client, of, point, None), 0);
-    while let Some(name) = rows.next().await?.map(|row| row.name()) {
-        let RowName { key, version, .. } = name.clone();
-        let row = expected.get(&(key, version)).ok_or_else(|| format!("{of} lists {name:?}"))?;
-        if version != 0 && !row.is_marker {
-            let (mut stream, mut bytes) = (client.open_row(of, &name, None, 0..row.size).await?, Vec::new());
-            while let Some(piece) = stream.next().await? {
-                bytes.extend_from_slice(&piece);
+    /// Lists a point, or with the point 0 one of the site's own buckets, and reads each version.
+    pub(super) async fn read(
+        &self,
+        client: &Client,
+        of: &Collection,
+        point: u64,
+        expected: &Rows,
+    ) -> Checked {
+        let mut rows = vault::Rows::new(client, of, point, None);
+        let mut count = 0;
+        while let Some(name) = rows.next().await?.map(|row| row.name()) {
+            let RowName { key, version, .. } = name.clone();
+            let row = expected.get(&(key, version)).ok_or_else(|| format!("{of} lists {name:?}"))?;
+            if version != 0 && !row.is_marker {
+                let mut stream = client.open_row(of, &name, None, 0..row.size).await?;
+                let mut bytes = Vec::new();
+                while let Some(piece) = stream.next().await? {
+                    bytes.extend_from_slice(&piece);
+                }
+                // Callers repeat a read that fails, and a later success must not hide wrong bytes.
+                if !is_content_of(row, &bytes) {
+                    report(&self.clusters[MAIN], Err((HONEST, format!("{name:?} of {of} has wrong bytes"))));
+                }
             }
-            ensure!(is_content_of(row, &bytes), "{name:?} of {of} has wrong bytes");
+            count += 1;
         }
-        count += 1;
+        same("the number of listed rows", (of, count), (of, expected.len()))
     }
-    same("the number of listed rows", (of, count), (of, expected.len()))
 }
 
 /// Whether a version has these bytes. Those of the gateway and of the guests are known only by their checksum.

@@ -34,6 +34,30 @@ fn conformance() {
     }
 }
 
+/// The oracle keeps its survey of a disk until the revision changes.
+#[test]
+fn the_revision_follows_the_content() {
+    let (world, host, device) = machine(1, Schedule::Fifo);
+    let mut last = device.revision();
+    let mut has_changed = || std::mem::replace(&mut last, device.revision()) != device.revision();
+    let story = async {
+        let disk = open(&host.boot()).await;
+        let file = flushed(&disk, "a", &[1]).await;
+        assert!(has_changed());
+        read(&file, 0).await.unwrap();
+        assert!(!has_changed());
+        write(&file, 0, page(2)).await.unwrap();
+        assert!(has_changed());
+        device.damage(&name("a"), Damage::Unreadable { offset: 0, bytes: 1 });
+        assert!(has_changed());
+        disk.remove(&name("a")).await.unwrap();
+        assert!(has_changed());
+        host.kill(Death::Power);
+        assert!(has_changed());
+    };
+    world.run(LIMIT, story).unwrap();
+}
+
 /// The same seed gives the same trace, and another seed a different one.
 #[test]
 fn repeats() {
