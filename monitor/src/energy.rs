@@ -4,6 +4,12 @@ use proto::wire;
 
 use crate::summary::{counted_nodes, served_disks};
 
+/// The default estimate for the processors and the memory of a node.
+pub const PROCESSOR_WATTS: u16 = 60;
+/// The default estimate for a disk.
+pub const DISK_WATTS: u16 = 8;
+/// The default estimate for the other parts of a node.
+pub const OTHER_WATTS: u16 = 50;
 /// Hours of a mean month.
 const MONTH_HOURS: f64 = 365.25 * 24.0 / 12.0;
 

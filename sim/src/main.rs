@@ -72,6 +72,15 @@ enum Command {
         /// The objects that are stored for the measurement. More of them make the rate more exact.
         #[arg(long, default_value_t = 8_000)]
         objects: u64,
+        /// Data shards of a stripe.
+        #[arg(long, default_value_t = 4)]
+        k: u32,
+        /// Parity shards of a stripe.
+        #[arg(long, default_value_t = 2)]
+        m: u32,
+        /// The nodes in each of the six racks.
+        #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=4))]
+        nodes: u8,
         /// The seed.
         #[arg(long, default_value_t = 1)]
         seed: u64,
@@ -201,9 +210,14 @@ fn main() -> ExitCode {
             say(&sim::run::speed::measure(seed, Duration::from_millis(pause_ms), breakdown));
             ExitCode::SUCCESS
         }
-        Command::Rehearse { event, objects, seed, trace } => {
+        Command::Rehearse { event, objects, k, m, nodes, seed, trace } => {
+            let mut rehearsal = Rehearsal::reference(event, objects, seed);
+            rehearsal.plan.profile.k = k;
+            rehearsal.plan.profile.m = m;
+            rehearsal.plan.racks.iter_mut().for_each(|rack| rack.truncate(nodes.into()));
+            rehearsal.puts_per_s = rehearsal.puts_per_s * u32::from(nodes) / 4;
             let story = if trace { whole_story() } else { TraceOutput::Off };
-            match rehearse(&Rehearsal::reference(event, objects, seed), story) {
+            match rehearse(&rehearsal, story) {
                 Ok(findings) => {
                     say(&findings.to_string());
                     ExitCode::SUCCESS

@@ -74,7 +74,12 @@ pub struct Power {
 
 impl Default for Power {
     fn default() -> Self {
-        Self { sysfs: "/sys".into(), processor_watts: 60, disk_watts: 8, other_watts: 50 }
+        Self {
+            sysfs: "/sys".into(),
+            processor_watts: monitor::energy::PROCESSOR_WATTS,
+            disk_watts: monitor::energy::DISK_WATTS,
+            other_watts: monitor::energy::OTHER_WATTS,
+        }
     }
 }
 

@@ -20,6 +20,7 @@ mod object;
 mod offline;
 mod output;
 mod part;
+mod plan;
 mod portal;
 mod profile;
 mod progress;
@@ -112,6 +113,9 @@ enum Command {
     Maintenance(maintenance::Command),
     /// Show what failures or new nodes would do: what is unreadable, how long the repair takes, when the disks are full.
     Whatif(whatif::Arguments),
+    /// Compare erasure-code profiles for a new or growing cluster: disks, repair times, risk of loss and energy.
+    #[command(after_help = plan::EXAMPLES)]
+    Plan(Box<plan::Arguments>),
     /// Check that the data of all tenants is readable, and which failures it tolerates. Makes a signed report.
     Prove(prove::Arguments),
     /// Show the power of each storage node, and the energy per TB and month.
@@ -712,6 +716,7 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Meta(command) => return meta(session, command).await,
         Command::Salvage(arguments) => return backup::salvage::run(session, arguments).await,
         Command::Whatif(arguments) => whatif::run(session, &arguments).await?,
+        Command::Plan(arguments) => return plan::run(session, &arguments).await,
         Command::Prove(arguments) => return prove::run(session, arguments).await,
         Command::Energy => energy::run(session).await?,
         Command::Upgrade(command) => upgrade::run(session, command).await?,

@@ -9,7 +9,7 @@ use clap::error::ErrorKind;
 
 const PROGRAMS: [&str; 2] = ["cadoled", "clusterctl"];
 /// The crates whose messages operators see.
-const CRATES: [&str; 16] = [
+const CRATES: [&str; 17] = [
     "bin/cadole-s3",
     "bin/cadoled",
     "bin/clusterctl",
@@ -19,6 +19,7 @@ const CRATES: [&str; 16] = [
     "import",
     "meta",
     "meta/backup",
+    "meta/planner",
     "meta/proof",
     "monitor",
     "node",

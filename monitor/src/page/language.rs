@@ -31,11 +31,13 @@ impl Language {
         named.or(best.map(|(language, _)| language)).unwrap_or(Self::English)
     }
 
-    pub(super) fn tag(self) -> &'static str {
+    /// The language's tag in HTML and HTTP.
+    pub fn tag(self) -> &'static str {
         self.pick("en", "fr")
     }
 
-    pub(super) fn pick<T>(self, english: T, french: T) -> T {
+    /// The value for this language.
+    pub fn pick<T>(self, english: T, french: T) -> T {
         match self {
             Self::English => english,
             Self::French => french,
@@ -43,7 +45,7 @@ impl Language {
     }
 
     /// `1,234,567`.
-    pub(super) fn number(self, number: u64) -> String {
+    pub fn number(self, number: u64) -> String {
         match number / 1000 {
             0 => number.to_string(),
             thousands => {
@@ -53,12 +55,12 @@ impl Language {
     }
 
     /// `1.8 PB`, in powers of ten, as disks are sold.
-    pub(super) fn size(self, bytes: u64) -> String {
+    pub fn size(self, bytes: u64) -> String {
         self.scaled(bytes as f64, self.pick("B", "o"))
     }
 
     /// A value with a prefix of the SI.
-    pub(super) fn scaled(self, mut value: f64, unit: &str) -> String {
+    pub fn scaled(self, mut value: f64, unit: &str) -> String {
         let mut prefix = "";
         for next in ["k", "M", "G", "T", "P", "E"] {
             if value >= 999.5 {
@@ -70,7 +72,7 @@ impl Language {
     }
 
     /// `3 hours`, rounded to one unit.
-    pub(super) fn duration(self, seconds: u64) -> String {
+    pub fn duration(self, seconds: u64) -> String {
         const DAY: u64 = 86_400;
         let (unit, english, french) = match seconds {
             0..60 => return self.pick("less than a minute", "moins d’une minute").to_owned(),
@@ -84,7 +86,7 @@ impl Language {
     }
 
     /// `2 disks`.
-    pub(super) fn count(self, number: u64, english: &str, french: &str) -> String {
+    pub fn count(self, number: u64, english: &str, french: &str) -> String {
         let is_plural = self.pick(number != 1, number > 1 && !french.ends_with('s'));
         format!(
             "{}\u{a0}{}{}",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use env::{Lock, Priority, Space};
 use proto::limits::SHARD_BYTES_MIN;
 
-use super::record::PAGE_BYTES;
+use super::record::{PAGE_BYTES, pack};
 use crate::error::StoreError;
 
 /// Segments that shards never take: one for compaction, one for deletions, and one that is being compacted. They are
@@ -13,6 +13,24 @@ use crate::error::StoreError;
 pub(super) const SPARE: u64 = 3;
 /// The most bytes that wait for the disk. A single write may be larger.
 const QUEUED_BYTES_MAX: u64 = 256 << 20;
+
+/// The space of a shard on its disk, if small shards share full packs.
+pub fn stored_bytes(shard_bytes: u64, hint_bytes: u64) -> u64 {
+    if shard_bytes <= pack::SHARD_BYTES_MAX as u64 {
+        shard_bytes + pack::ENTRY_BYTES as u64 + hint_bytes
+    } else {
+        shard_bytes.next_multiple_of(PAGE_BYTES as u64) + PAGE_BYTES as u64
+    }
+}
+
+/// The bytes of records that clients can write to an empty disk with this capacity, if each record has `record_bytes`.
+pub fn usable_bytes(capacity_bytes: u64, record_bytes: u64) -> u64 {
+    let segment_bytes = crate::superblock::segment_bytes(capacity_bytes);
+    let space = Space { capacity_bytes, available_bytes: capacity_bytes };
+    let gross = FreeSpace::new(None, space, segment_bytes, 0).gross_bytes(Priority::Client);
+    // On average, half a record stays unused at the end of a segment.
+    gross.saturating_sub(gross / segment_bytes * (record_bytes / 2))
+}
 
 /// The free space of one disk.
 #[derive(Debug)]

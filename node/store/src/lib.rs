@@ -67,6 +67,7 @@ mod writer;
 
 pub use block::BlockProblem;
 pub use error::{Durable, StoreError};
+pub use free_space::{stored_bytes, usable_bytes};
 pub use index::TABLES as INDEX_TABLES;
 pub use inspect::LogDamage;
 pub use keyed::{KeyGuard, KeyedLocks};

@@ -9,6 +9,7 @@ mod keys;
 mod long_puts;
 mod outlook;
 mod overdue;
+mod planning;
 mod portal;
 mod proofs;
 mod public;

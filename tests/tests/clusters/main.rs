@@ -23,6 +23,7 @@ mod maintenance;
 mod monitoring;
 mod objects;
 mod offline;
+mod planning;
 mod portal;
 mod protection;
 mod prove;

@@ -30,7 +30,7 @@ pub(crate) const VERSION: u32 = 2;
 pub(crate) const SHARD_BYTES_MAX: usize = 32 << 10;
 const ENTRIES_AT: usize = 108;
 /// Bytes of an entry without its hint.
-const ENTRY_BYTES: usize = 84;
+pub(crate) const ENTRY_BYTES: usize = 84;
 
 // An entry has one checksum.
 const _: () = assert!(SHARD_BYTES_MAX <= BLOCK_BYTES);

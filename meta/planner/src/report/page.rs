@@ -1,0 +1,93 @@
+//! One HTML page for the people who approve a purchase. It loads nothing, and has no script.
+
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+use monitor::page::Language;
+
+use super::{Report, odds};
+use crate::Comparison;
+use crate::comparison::possible;
+
+/// The page of a comparison.
+pub fn html(comparison: &Comparison, language: Language) -> String {
+    let report = Report::new(comparison, language);
+    let title = language.pick("Cadole: plan for the storage", "Cadole : plan du stockage");
+    let page = html! {
+        (DOCTYPE)
+        html lang=(language.tag()) {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) }
+                style { (PreEscaped(include_str!("style.css"))) }
+            }
+            body { main {
+                p { strong { (title) } }
+                header.impossible[comparison.verdict.is_err()] { h1 { (report.verdict) } p { (report.demand.join(" ")) } }
+                ul { @for note in &report.notes { li { (note) } } }
+                @if !report.columns.is_empty() { (chart(comparison, language)) (table(comparison, &report, language)) }
+                h2 { (language.pick("Assumptions", "Hypothèses")) }
+                ul { @for assumption in &report.assumptions { li { (assumption) } } }
+            } }
+        }
+    };
+    page.into_string()
+}
+
+fn is_recommended(comparison: &Comparison, name: &str) -> bool {
+    comparison.verdict.as_deref() == Ok(name)
+}
+
+/// A bar of disks for each profile, divided into data, redundancy and free space.
+fn chart(comparison: &Comparison, language: Language) -> Markup {
+    let disk_bytes = comparison.wish.hardware.disk_bytes as f64;
+    let data_bytes = comparison.wish.demand.stored_bytes();
+    let disks_max = possible(&comparison.candidates).map(|(_, proposal)| proposal.disks).fold(1, u64::max);
+    let width = |bytes: f64| format!("width:{:.1}%", 100.0 * bytes / disk_bytes / disks_max as f64);
+    html! {
+        h2 { (language.pick("Disks of the main site, for each profile", "Disques du site principal, pour chaque profil")) }
+        p { (language.pick(
+            "The profile rs-8-4 cuts a file into 8 parts, and adds 4 parts of redundancy. Any 4 of these 12 may be lost.",
+            "Le profil rs-8-4 coupe un fichier en 8 parts, et ajoute 4 parts de redondance. On peut perdre 4 de ces 12 parts, n’importe lesquelles.",
+        )) }
+        p.legend {
+            span { i.data {} (language.pick("data", "données")) }
+            span { i.parity {} (language.pick("redundancy", "redondance")) }
+            span { i.free {} (language.pick("reserve", "réserve")) }
+        }
+        @for (candidate, proposal) in possible(&comparison.candidates) {
+            @let name = candidate.profile.name().as_str();
+            @let used_bytes = proposal.used_bytes as f64;
+            figure.recommended[is_recommended(comparison, name)] {
+                figcaption {
+                    strong { (name) " · " (language.count(proposal.disks, "disk", "disque")) }
+                    span {
+                        (language.pick("yearly risk: ", "risque annuel\u{a0}: ")) (odds(language, proposal.risk.total()))
+                        @if proposal.risk.disks_after_rack.is_none() {
+                            (language.pick("; the loss of a rack destroys data", "\u{a0}; la perte d’une baie détruit des données"))
+                        } @else if proposal.risk.disks_after_rack == Some(0) {
+                            (language.pick("; no redundancy after the loss of a rack", "\u{a0}; sans redondance après la perte d’une baie"))
+                        }
+                    }
+                }
+                div.bar aria-hidden="true" {
+                    i.data style=(width(data_bytes)) {}
+                    i.parity style=(width(used_bytes - data_bytes)) {}
+                    i.free style=(width(proposal.disks as f64 * disk_bytes - used_bytes)) {}
+                }
+            }
+        }
+    }
+}
+
+fn table(comparison: &Comparison, report: &Report, language: Language) -> Markup {
+    html! {
+        h2 { (language.pick("All figures", "Tous les chiffres")) }
+        div.wide tabindex="0" { table {
+            colgroup { col; @for name in &report.columns { col.recommended[is_recommended(comparison, name)]; } }
+            tr { td {} @for name in &report.columns { th scope="col" { (name) } } }
+            @for (label, cells) in &report.rows {
+                tr { th scope="row" { (label) } @for cell in cells { td { (cell) } } }
+            }
+        } }
+    }
+}
