@@ -355,6 +355,8 @@ mod tests {
         assert_eq!(scheduler.without_room(), place);
         scheduler.choose(vec![fill(2)], now);
         assert!(scheduler.without_room().is_empty());
+        assert_eq!(scheduler.done(&job, full, now), 8, "other work has only displaced the job");
+        scheduler.choose(Vec::new(), now);
         for failures in 1..=3 {
             assert_eq!(scheduler.done(&job, full, now), failures);
         }
