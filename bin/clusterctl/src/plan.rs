@@ -159,7 +159,7 @@ fn count(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "write a whole number, such as 100000 or 1e8".to_owned())
 }
 
-/// Prints the comparison. A figure that cannot be meant ends the process as wrong usage.
+/// Prints the comparison. A figure that is out of range ends the process as wrong usage.
 ///
 /// # Errors
 ///

@@ -39,7 +39,7 @@ impl Comparison {
     ///
     /// # Errors
     ///
-    /// When a figure of the wish cannot be meant.
+    /// When a figure of the wish is out of range.
     pub fn new(wish: Wish, profiles: Vec<Profile>, present: Option<Present>) -> Result<Self, InvalidInput> {
         wish.check()?;
         let candidates = evaluate(&wish, &profiles, present.as_ref());

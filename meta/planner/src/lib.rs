@@ -1,7 +1,7 @@
 //! The planner behind `clusterctl plan`: the hardware that each profile needs for a [`Wish`], and the safety that it gives.
 //!
 //! For each profile, the planner builds a cluster map, forms groups with the production placement, and asks [`placement::Layout`]
-//! for the room and for the moves of a repair. Only the time of a repair and the risks have models of their own. Everything here is
+//! for the room for data and for repairs. Only the time of a repair and the risks have models of their own. Everything here is
 //! a pure function. `docs/planning.md` describes the models and their limits.
 
 // Estimates need no more than the 53 bits of a float, and casts to integers saturate.

@@ -1,6 +1,6 @@
 //! The time of a repair. The slowest of three resources sets its rate.
 //!
-//! The constants are fitted to the simulator's rehearsal; `docs/planning.md` compares the two.
+//! The constants for disks follow the simulator's rehearsal. The share of the network is an assumption.
 
 use placement::FailureDomain;
 use proto::{DiskId, NodeId};

@@ -6,7 +6,6 @@ use placement::{
     AdminState, ClusterMap, Disk, DiskSpace, FailureDomain, Fills, Health, Layout, Node, Profile,
     SLOTS_PER_DISK, check_hardware, create_spread_groups, groups_wanted,
 };
-use proto::limits::PURGE_PERCENT;
 use proto::{DiskId, DiskUuid, GroupId, Incarnation, InvalidInput, NodeId, Timestamp, wire};
 use serde::Serialize;
 
@@ -49,7 +48,7 @@ pub struct Room {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Limit {
-    /// Above [`PURGE_PERCENT`], tenants with deleted data are refused.
+    /// Above [`proto::limits::PURGE_PERCENT`], tenants with deleted data are refused.
     Fullness,
     /// The other racks must have room for the data of the largest one.
     RackReserve,
@@ -92,7 +91,7 @@ impl<'a> Site<'a> {
                 .collect(),
             closed: BTreeSet::new(),
             backfill_full_percent: wish.fullness.backfill_full_percent.into(),
-            full_percent: PURGE_PERCENT.min(wish.fullness.near_full_percent).into(),
+            full_percent: wish.fill_percent_max().into(),
         };
         Ok(Self { wish, shape, disks, nodes: map.nodes().len() as u32, map, fills })
     }

@@ -2,7 +2,7 @@
 
 use monitor::energy::{DISK_WATTS, OTHER_WATTS, PROCESSOR_WATTS};
 use placement::FailureDomain;
-use proto::limits::{EXTENT_BYTES_MAX, INLINE_BYTES_MAX, OBJECT_BYTES_MAX};
+use proto::limits::{EXTENT_BYTES_MAX, INLINE_BYTES_MAX, OBJECT_BYTES_MAX, PURGE_PERCENT};
 use proto::{InvalidInput, MetaId};
 use serde::Serialize;
 
@@ -131,23 +131,28 @@ impl Wish {
         }
     }
 
+    /// The fill level from which tenants are refused or operators are warned.
+    pub(crate) fn fill_percent_max(&self) -> u8 {
+        PURGE_PERCENT.min(self.fullness.near_full_percent)
+    }
+
     /// The wish for the vault, which keeps deleted data for as long as its points.
     pub(crate) fn of_vault(&self) -> Option<Self> {
         let demand = Demand { grace_days: self.vault_days?, ..self.demand };
         Some(Self { demand, vault_days: None, ..self.clone() })
     }
 
-    /// Refuses figures that cannot be meant. The messages name the options of `clusterctl plan`.
+    /// Refuses figures that are out of range. The messages name the options of `clusterctl plan`.
     pub(crate) fn check(&self) -> Result<(), InvalidInput> {
         let Self { demand, hardware, .. } = self;
         let rules = [
             (demand.objects > 0, "--objects must be at least 1"),
+            (demand.inline_percent < 100.0, "--tiny must be less than 100 %"),
             (
-                demand.object_bytes() > INLINE_BYTES_MAX as f64 || demand.inline_percent >= 100.0,
+                demand.object_bytes() > INLINE_BYTES_MAX as f64,
                 "the mean object would have at most 4 KiB, and such objects take no disk: give --data a unit, as in 1.8PB, \
                  or give their share with --tiny",
             ),
-            (demand.inline_percent < 100.0, "--tiny must be less than 100 %"),
             (
                 demand.object_bytes() <= OBJECT_BYTES_MAX as f64,
                 "the mean object would be larger than 5 TiB: raise --objects",

@@ -2,7 +2,7 @@
 
 use monitor::page::Language;
 use placement::FailureDomain;
-use proto::limits::{PURGE_PERCENT, SMALL_BYTES_MAX_DEFAULT};
+use proto::limits::SMALL_BYTES_MAX_DEFAULT;
 
 use super::{decimal, odds};
 use crate::comparison::{METADATA_BYTES_MAX, possible};
@@ -161,7 +161,7 @@ fn of_data(wish: &Wish, language: Language) -> Vec<String> {
     let deleted = decimal(language, demand.deleted_percent);
     let grace = decimal(language, demand.grace_days);
     let near = wish.fullness.near_full_percent;
-    let full = PURGE_PERCENT.min(near);
+    let full = wish.fill_percent_max();
     let mut lines = vec![
         language.pick(
             format!("{tiny} % of the objects have at most 4 KiB, and all others have {mean}."),
