@@ -153,7 +153,7 @@ impl Members<'_> {
             Vec::from_iter(keys.iter().map(|key| &key.description).filter(|it| it.starts_with("form ")));
         forms.sort();
         if forms.windows(2).any(|pair| pair[0] == pair[1]) {
-            return Err(format!("a form has created two keys: {forms:?}").into());
+            self.broken(format!("a form has created two keys: {forms:?}"));
         }
         self.hosts[0].kill(Death::Process);
         let gateway = gateway::connect(self.cluster, self.hosts[0].boot())
@@ -161,7 +161,7 @@ impl Members<'_> {
             .ok_or("no server answers the gateway")?;
         for (id, secret) in &self.secrets {
             if gateway.signer(id).await?.secret != *secret {
-                return Err(format!("the key {id} has another secret than its member was shown").into());
+                self.broken(format!("the key {id} has another secret than its member was shown"));
             }
         }
         self.hosts[0].kill(Death::Process);

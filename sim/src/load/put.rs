@@ -8,7 +8,7 @@ use client::{Bucket, PutError, PutOptions, Receipt, Resumable, Resumed};
 use env::{Clock, Env};
 use futures_util::future::OptionFuture;
 use proto::limits::INLINE_BYTES_MAX;
-use proto::{ErrorCode, wire};
+use proto::{ErrorCode, Level, wire};
 use simhost::SimEnv;
 
 use super::availability::Need;
@@ -19,8 +19,10 @@ use super::source::ValueSource;
 use super::verify::VALUE;
 use super::worker::{Service, Worker};
 use crate::history::{Condition, Op, Outcome, ValueId};
+use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
+use crate::world::versions::first_level;
 
 /// The share of the puts that are resumable uploads, in a million.
 const RESUMABLE_PPM: u32 = 40_000;
@@ -132,8 +134,15 @@ impl Worker {
             Ok(None) => drop(begun),
             Err(error) => {
                 self.check_put_error(&begun, &error);
-                // A cluster at level 1 has no uploads, and the first put may have ended this one.
-                if !matches!(error.code(), Some(ErrorCode::UpgradeNeeded | ErrorCode::NoSuchUpload)) {
+                let has_no_upload = match error.code() {
+                    Some(ErrorCode::UpgradeNeeded) => {
+                        first_level(&self.cluster.world, &self.cluster.plan) == Level::FIRST
+                    }
+                    code => code == Some(ErrorCode::NoSuchUpload) && id.is_some(),
+                };
+                if has_no_upload {
+                    self.cluster.findings.excuse(Excuse::NoUpload);
+                } else {
                     self.judge_service(&begun, &outcome::of_put(&error), &error);
                 }
                 drop(begun);

@@ -18,6 +18,8 @@ excuses! {
     OutOfReach = "out-of-reach",
     /// A put failed while disks may have been full, or no legal place may have been left.
     NoRoom = "no-room",
+    /// A resumable put was refused, because the cluster began at level 1 or the upload has ended.
+    NoUpload = "no-upload",
     /// Beyond the promises, an object has too few shards. It cannot be read or repaired.
     TooFewShards = "too-few-shards",
     /// After a power loss, the logs have entries that no server has applied again, so the true state is not known.

@@ -86,6 +86,14 @@ impl Findings {
         *simhost::lock(&self.1).entry(NAMES[excuse as usize]).or_default() += 1;
     }
 
+    /// Adds the findings and the excuses of another site.
+    pub(crate) fn merge(&self, world: &World, other: &Self) {
+        other.all().into_iter().for_each(|it| self.report(world, it.kind, it.checker, it.text));
+        for (name, count) in other.excuses() {
+            *simhost::lock(&self.1).entry(name).or_default() += count;
+        }
+    }
+
     /// The uses of each excuse.
     pub fn excuses(&self) -> BTreeMap<&'static str, u64> {
         simhost::lock(&self.1).clone()

@@ -6,11 +6,11 @@ use simhost::{Stream, World};
 use crate::world::fault_class::FaultClass;
 use crate::world::plan::Plan;
 
-/// The version of a daemon on a new machine. Only machines from the beginning of the run may have an old version.
-pub(crate) fn first_version(world: &World, plan: &Plan, daemon: &Identity) -> Level {
+/// The level at which the cluster begins.
+pub(crate) fn first_level(world: &World, plan: &Plan) -> Level {
     let has_old_versions =
         plan.has(FaultClass::Upgrade) || plan.has(FaultClass::LyingMeta) || plan.focus.first_level.is_some();
-    if !has_old_versions || !world.now().is_zero() {
+    if !has_old_versions {
         return Level::NEWEST;
     }
     let needs_recovery = [
@@ -24,7 +24,15 @@ pub(crate) fn first_version(world: &World, plan: &Plan, daemon: &Identity) -> Le
     .any(|it| plan.has(*it));
     let least = if needs_recovery { Level::RECOVERY } else { Level::FIRST };
     let drawn = old_version(&Stream::new(world.seed()).fork("oldest version"), least);
-    let oldest = plan.focus.first_level.unwrap_or(drawn);
+    plan.focus.first_level.unwrap_or(drawn)
+}
+
+/// The version of a daemon on a new machine. Only machines from the beginning of the run may have an old version.
+pub(crate) fn first_version(world: &World, plan: &Plan, daemon: &Identity) -> Level {
+    let oldest = first_level(world, plan);
+    if oldest == Level::NEWEST || !world.now().is_zero() {
+        return Level::NEWEST;
+    }
     // The first metadata server has the oldest version, so that the cluster begins at a level that all daemons know.
     if *daemon == Identity::Meta(MetaId(1)) {
         return oldest;

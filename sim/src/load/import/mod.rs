@@ -20,7 +20,7 @@ use super::gateway;
 use crate::world::cluster::{Cluster, PROFILE, TENANT};
 use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
-use crate::world::verdict::Checked;
+use crate::world::verdict::{Checked, Kind};
 use source::{Attributes, Store, Version};
 
 /// The name of this checker in [`crate::checkers::TABLE`].
@@ -145,7 +145,8 @@ impl Importer {
             self.cluster.world.sleep(Duration::from_millis(200)).await;
         }
         if self.rows().await?.iter().any(|row| row.key == key) {
-            return Err(format!("a restore to {as_of_ms} has left {key}, which was imported later").into());
+            let text = format!("a restore to {as_of_ms} has left {key}, which was imported later");
+            self.cluster.findings.report(&self.cluster.world, Kind::Correctness, NAME, text);
         }
         self.cluster.world.probe("a restore undid an import");
         self.finish(true).await

@@ -201,9 +201,7 @@ impl Sites {
             None => self.phases(options, gateway).await,
         };
         let [main, second] = &self.clusters;
-        for finding in second.findings.all() {
-            main.findings.report(&main.world, finding.kind, finding.checker, finding.text);
-        }
+        main.findings.merge(&main.world, &second.findings);
         report(main, outcome);
     }
 
