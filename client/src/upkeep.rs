@@ -1,4 +1,4 @@
-//! The calls for backups of the metadata, and questions about failures that have not happened.
+//! The calls for backups of the metadata, and questions about failures and recodings that have not happened.
 
 use env::Env;
 use proto::wire;
@@ -36,6 +36,24 @@ impl<E: Env> Admin<E> {
     /// See [`Admin`]; `UpgradeNeeded` at the first level.
     pub async fn note_backup(&self, note: wire::NoteBackup) -> Result<(), Error> {
         self.session.ask(note).await.map(drop)
+    }
+
+    /// Records how far the backups in one place reach back.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`]; `UpgradeNeeded` below level 4.
+    pub async fn note_kept_backups(&self, note: wire::NoteKeptBackups) -> Result<(), Error> {
+        self.session.ask(note).await.map(drop)
+    }
+
+    /// Returns the effects of a recoding. [`request_change`](Self::request_change) begins it.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`]; `UpgradeNeeded` below level 4.
+    pub async fn plan_recode(&self, order: wire::Recode) -> Result<wire::PlanRecodeReply, Error> {
+        self.session.ask(wire::PlanRecode { order: Some(order) }).await
     }
 
     /// Opens an object by the answer that a copy of the metadata gives to `call`. The metadata service is asked only when the

@@ -19,6 +19,7 @@ pub mod health;
 pub mod options;
 pub mod planning;
 pub mod raft;
+pub mod recoder;
 pub mod server;
 pub mod state;
 

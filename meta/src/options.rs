@@ -7,7 +7,7 @@ use proto::{InvalidInput, Level, MetaId, wire};
 /// The settings of a metadata server.
 ///
 /// An operator sets them in a configuration file, except the times of Raft, `first_grace`, `restore_step_versions`, `page_bytes`,
-/// `proposals_in_flight_max` and `knows`.
+/// `recoding`, `proposals_in_flight_max` and `knows`.
 /// `docs/configuration.md` lists the keys of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
@@ -33,6 +33,8 @@ pub struct Options {
     pub first_grace: Duration,
     /// Makes the steps of a restore shorter than usual, unless it is 0. Faults can then fall between the steps of a small restore.
     pub restore_step_versions: u32,
+    /// The size and the time of the jobs of a recoding.
+    pub recoding: JobLimits,
     /// Versions that the leader removes in a second from deleted buckets, and as many after their grace; 0 for no limit.
     pub delete_objects_per_s: u64,
     /// Whether followers answer lookups and listings, and clients are told to ask them.
@@ -48,6 +50,30 @@ pub struct Options {
     pub proposals_in_flight_max: usize,
     /// The newest level that this server knows. Only simulations of older software set an older one.
     pub knows: Level,
+}
+
+/// The limits of one job of a recoding. Simulations set small ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JobLimits {
+    /// The time from the beginning of a job until its new extents are orphans, unless they are committed. Each node gets a third.
+    pub lease: Duration,
+    /// The most old extents of a job.
+    pub extents_max: usize,
+    /// A job takes no further extent when it has this many bytes.
+    pub bytes_max: u64,
+    /// An extent that would have more stripes is split in two, as is one that would be too long for its code.
+    pub stripes_max: u64,
+}
+
+impl Default for JobLimits {
+    fn default() -> Self {
+        Self {
+            lease: Duration::from_mins(30),
+            extents_max: proto::limits::SWAPS_MAX,
+            bytes_max: 1 << 30,
+            stripes_max: u64::MAX,
+        }
+    }
 }
 
 /// Times and bounds of Raft. All servers of a cluster should have the same.
@@ -162,6 +188,7 @@ impl Options {
             fullness: Fullness::default(),
             expiry_every: Duration::from_hours(1),
             restore_step_versions: 0,
+            recoding: JobLimits::default(),
             first_grace: Duration::from_hours(7 * 24),
             delete_objects_per_s: 5_000,
             follower_reads: false,

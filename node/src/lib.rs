@@ -36,6 +36,7 @@ mod membership;
 mod node;
 mod options;
 mod pace;
+mod recode;
 mod repair;
 mod retry;
 mod run;

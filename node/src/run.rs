@@ -2,14 +2,31 @@
 //!
 //! A run usually lies in one piece on its disk. So repairs, moves and the scrub transfer whole runs, for one seek each.
 
+use codec::ExtentLayout;
 use proto::limits::RUN_SHARDS_MAX;
-use proto::{ShardName, StripeIndex};
+use proto::{ExtentId, GroupId, ShardName, SlotIndex, StripeIndex};
 
 /// A shard, and the length that it should have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ExpectedShard {
     pub(crate) name: ShardName,
     pub(crate) bytes: usize,
+}
+
+/// All shards that a slot has of an extent.
+pub(crate) fn shards_of(
+    group: GroupId,
+    extent: ExtentId,
+    slot: SlotIndex,
+    layout: ExtentLayout,
+) -> Vec<ExpectedShard> {
+    let shard = |stripe| {
+        Some(ExpectedShard {
+            name: ShardName { group, extent, stripe, slot },
+            bytes: layout.shard_bytes(stripe)?,
+        })
+    };
+    (0..layout.stripes()).map(StripeIndex).filter_map(shard).collect()
 }
 
 /// The shard of the same slot in the next stripe.
@@ -42,8 +59,6 @@ pub(crate) fn runs(mut shards: &[ExpectedShard], bytes_max: usize) -> impl Itera
 
 #[cfg(test)]
 mod tests {
-    use proto::{ExtentId, GroupId, SlotIndex};
-
     use super::*;
 
     /// A run ends at its limits, at a missing stripe, and with its extent.

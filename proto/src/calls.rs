@@ -152,7 +152,7 @@ macro_rules! calls {
 // The columns are: request, reply, name, the service that
 // answers, the field with the tenant or node in whose name the call is made, and the roles that may send the call.
 with_commands!({
-    WriteShard -> WriteShardReply, "write-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator, Importer];
+    WriteShard -> WriteShardReply, "write-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator, Importer, Node];
     // The timer of drills reads objects with the certificate of a metadata server.
     ReadShard -> ReadShardReply, "read-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator, Node, Meta, Reader];
     ListOrphans -> ListOrphansReply, "list-orphans", Shard, nobody, [Operator];
@@ -210,6 +210,8 @@ with_commands!({
     ConfirmDrops -> ConfirmDropsReply, "confirm-drops", Meta, nobody, [Node];
     Witness -> WitnessReply, "witness", Meta, nobody, [Meta];
     WitnessDisks -> WitnessDisksReply, "witness-disks", Shard, nobody, [Meta];
+    PlanRecode -> PlanRecodeReply, "plan-recode", Meta, nobody, [Operator];
+    RecodeExtents -> RecodeExtentsReply, "recode-extents", Shard, nobody, [Meta];
 
     // A metadata server has all these data itself, so the timer of backups needs no operator's certificate.
     BeginBackup -> BeginBackupReply, "begin-backup", Meta, nobody, [Operator, Meta];

@@ -912,6 +912,16 @@ pub struct ProfileSpace {
     #[prost(string, tag = "11")]
     pub shortage: ::prost::alloc::string::String,
 }
+/// The name and the length of an extent.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExtentRef {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "2")]
+    pub group: u32,
+    #[prost(uint64, tag = "3")]
+    pub length: u64,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Health {
@@ -1458,6 +1468,24 @@ pub struct ObjectHint {
     /// clients.
     #[prost(uint64, tag = "17")]
     pub tenant_created_ms: u64,
+    /// Only in an extent that a recoding has written. `extent_offset` is then no multiple of a stripe, and any extent may end with a
+    /// short stripe.
+    #[prost(message, optional, tag = "18")]
+    pub origin: ::core::option::Option<Origin>,
+}
+/// The extent in which a client has first written the bytes of a recoded extent.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Origin {
+    #[prost(uint32, tag = "1")]
+    pub group: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub extent: ::prost::bytes::Bytes,
+    /// Its `extent_offset`.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// The length of the put, if that extent has ended with a short stripe.
+    #[prost(uint64, optional, tag = "4")]
+    pub put_bytes: ::core::option::Option<u64>,
 }
 /// The expected digests of a stripe's shards. It follows the `ObjectHint` in the same bytes, and is the only part that nodes
 /// read. They use it to find shards with a valid checksum but wrong content.
@@ -1802,6 +1830,9 @@ pub struct Upkeep {
     /// From level 4 on.
     #[prost(message, optional, tag = "6")]
     pub node_limits: ::core::option::Option<NodeLimits>,
+    /// From level 4 on: the places that have lately got a backup, the most recent one last.
+    #[prost(message, repeated, tag = "7")]
+    pub backup_places: ::prost::alloc::vec::Vec<BackupPlace>,
 }
 /// The rates that operators have set for each node, in place of those in the configuration of the leader. 0 is no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1871,6 +1902,28 @@ pub struct NoteBackup {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NoteBackupReply {}
+/// Records how far the backups in one place reach back. A recoding keeps the old extents that they need.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteKeptBackups {
+    /// The directory or the bucket, and its writer.
+    #[prost(string, tag = "1")]
+    pub place: ::prost::alloc::string::String,
+    /// The last entry of the log that the oldest backup covers.
+    #[prost(uint64, tag = "2")]
+    pub oldest_index: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteKeptBackupsReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupPlace {
+    #[prost(string, tag = "1")]
+    pub place: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub oldest_index: u64,
+    /// The retention time of the last `NoteKeptBackups`.
+    #[prost(uint64, tag = "3")]
+    pub noted_ms: u64,
+}
 /// The electrical power that the host of a storage node draws.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Power {
@@ -4192,6 +4245,43 @@ pub struct Task {
     /// From level 4 on: the member of the portal who has begun the restore.
     #[prost(message, optional, tag = "20")]
     pub member: ::core::option::Option<Actor>,
+    /// Only for a recoding. The slot counters then count extents.
+    #[prost(message, optional, tag = "21")]
+    pub recoding: ::core::option::Option<Recoding>,
+}
+/// The order to change the erasure code of stored data, as operators sign it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Recode {
+    /// Either a profile with all its data, or one bucket.
+    #[prost(string, tag = "1")]
+    pub from: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub bucket: ::prost::alloc::string::String,
+    /// The new profile.
+    #[prost(string, tag = "4")]
+    pub to: ::prost::alloc::string::String,
+    /// The old extents stay at least this long after their swap.
+    #[prost(uint64, tag = "5")]
+    pub keep_ms: u64,
+    /// The new profile may tolerate fewer losses, or have a smaller failure domain.
+    #[prost(bool, tag = "6")]
+    pub may_weaken: bool,
+    /// The first limit of the task; 0 for none.
+    #[prost(uint64, tag = "7")]
+    pub limit_bytes_per_s: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Recoding {
+    #[prost(message, optional, tag = "1")]
+    pub order: ::core::option::Option<Recode>,
+    /// The id of the bucket; 0 for a whole profile.
+    #[prost(uint32, tag = "2")]
+    pub bucket: u32,
+    /// The lengths of the swapped extents whose batches are not released yet.
+    #[prost(uint64, tag = "3")]
+    pub kept_bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Scrub {
@@ -4717,6 +4807,8 @@ pub enum TaskKind {
     DeleteTenant = 8,
     /// Restores the buckets of a tenant to a point in time. `BeginRestore` begins it.
     Restore = 9,
+    /// Changes the erasure code of stored data. A signed `Recode` begins it.
+    Recode = 10,
 }
 impl TaskKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4735,6 +4827,7 @@ impl TaskKind {
             Self::DeleteBucket => "TASK_KIND_DELETE_BUCKET",
             Self::DeleteTenant => "TASK_KIND_DELETE_TENANT",
             Self::Restore => "TASK_KIND_RESTORE",
+            Self::Recode => "TASK_KIND_RECODE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4750,6 +4843,7 @@ impl TaskKind {
             "TASK_KIND_DELETE_BUCKET" => Some(Self::DeleteBucket),
             "TASK_KIND_DELETE_TENANT" => Some(Self::DeleteTenant),
             "TASK_KIND_RESTORE" => Some(Self::Restore),
+            "TASK_KIND_RECODE" => Some(Self::Recode),
             _ => None,
         }
     }
@@ -5168,7 +5262,7 @@ pub struct ChangeRequest {
     /// Command ids within the change are empty.
     #[prost(
         oneof = "change_request::Change",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 32, 33, 34, 35, 36, 37, 38"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39"
     )]
     pub change: ::core::option::Option<change_request::Change>,
 }
@@ -5235,6 +5329,9 @@ pub mod change_request {
         EraseTenant(super::EraseTenant),
         #[prost(message, tag = "38")]
         UndoErasure(super::UndoErasure),
+        /// This change needs level 4.
+        #[prost(message, tag = "39")]
+        Recode(super::Recode),
     }
 }
 /// Revokes all certificates that were issued to an identity until a time, and their renewals.
@@ -5383,6 +5480,10 @@ pub struct ConfirmDropsReply {
     /// one.
     #[prost(message, repeated, tag = "3")]
     pub codes: ::prost::alloc::vec::Vec<ErasureCode>,
+    /// The released old extents of a recoding, by their place in the request, each with its encoded `ForwardingRow`. Such an extent
+    /// counts as needed, unless all voters send the same row.
+    #[prost(btree_map = "uint32, bytes", tag = "4")]
+    pub successors: ::prost::alloc::collections::BTreeMap<u32, ::prost::bytes::Bytes>,
 }
 /// All fields are zero for an unknown group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6681,6 +6782,137 @@ impl PortalAccess {
         }
     }
 }
+/// Asks for the effects of a recoding, without beginning it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlanRecode {
+    #[prost(message, optional, tag = "1")]
+    pub order: ::core::option::Option<Recode>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlanRecodeReply {
+    /// The bytes of objects to recode. For a bucket, they are estimated from its counters.
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    /// Their shards before and after, parity included.
+    #[prost(uint64, tag = "2")]
+    pub stored_before_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub stored_after_bytes: u64,
+    /// The bytes of objects that can be recoded before the first old extents have to go.
+    #[prost(uint64, tag = "4")]
+    pub room_bytes: u64,
+    /// The failures that the groups of the old and of the new profile tolerate now.
+    #[prost(message, optional, tag = "5")]
+    pub tolerance_before: ::core::option::Option<Tolerance>,
+    #[prost(message, optional, tag = "6")]
+    pub tolerance_after: ::core::option::Option<Tolerance>,
+    /// The new profile tolerates fewer losses, or has a smaller failure domain.
+    #[prost(bool, tag = "7")]
+    pub is_weaker: bool,
+    /// The number of buckets whose new puts get the new profile.
+    #[prost(uint32, tag = "8")]
+    pub buckets: u32,
+    /// The expected rate on hard disks.
+    #[prost(uint64, tag = "9")]
+    pub bytes_per_s: u64,
+}
+/// An extent, and the one or two extents that have its bytes under another code.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Swap {
+    #[prost(message, optional, tag = "1")]
+    pub old: ::core::option::Option<ExtentRef>,
+    #[prost(message, repeated, tag = "2")]
+    pub new: ::prost::alloc::vec::Vec<ExtentRef>,
+}
+/// The code and the disks of a group, as the leader has told them to a node.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SwapGroup {
+    #[prost(uint32, tag = "1")]
+    pub group: u32,
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+    #[prost(message, optional, tag = "3")]
+    pub code: ::core::option::Option<ErasureCode>,
+    #[prost(uint32, tag = "4")]
+    pub shard_bytes: u32,
+    /// By slot.
+    #[prost(uint32, repeated, tag = "5")]
+    pub disks: ::prost::alloc::vec::Vec<u32>,
+    #[prost(uint32, repeated, tag = "6")]
+    pub nodes: ::prost::alloc::vec::Vec<u32>,
+}
+/// The statement of a node that each new extent is whole on these disks, and has the bytes of its old extent.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Swaps {
+    #[prost(uint32, tag = "1")]
+    pub task: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<SwapGroup>,
+    #[prost(message, repeated, tag = "3")]
+    pub swaps: ::prost::alloc::vec::Vec<Swap>,
+}
+/// The leader has a node write new extents, or compare those that another node has written.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecodeExtents {
+    #[prost(uint32, tag = "1")]
+    pub task: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub placements: ::prost::alloc::vec::Vec<Placement>,
+    /// At most `limits::SWAPS_MAX`. A node that writes chooses the ids of the new extents.
+    #[prost(message, repeated, tag = "3")]
+    pub swaps: ::prost::alloc::vec::Vec<Swap>,
+    /// The time for these ids. With 0, the node compares.
+    #[prost(uint64, tag = "4")]
+    pub granted_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecodeExtentsReply {
+    /// An encoded `Swaps` with the first swaps of the request, up to the first failure.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub swaps: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub signature: ::core::option::Option<Signature>,
+    /// The reason why the next swap has failed; empty if all have succeeded.
+    #[prost(string, tag = "3")]
+    pub problem: ::prost::alloc::string::String,
+}
+/// Forwards old extents to new ones. The command is also a row of `swaps`, as evidence for servers that catch up.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SwapExtents {
+    /// An encoded `Swaps`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub swaps: ::prost::bytes::Bytes,
+    /// The signatures of two storage nodes.
+    #[prost(message, repeated, tag = "2")]
+    pub signatures: ::prost::alloc::vec::Vec<Signature>,
+}
+/// Moves the old extents of one `SwapExtents` to the garbage. The command is also the row of `swaps` that waits for it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseExtents {
+    /// The index of the `SwapExtents` in the log.
+    #[prost(uint64, tag = "1")]
+    pub batch: u64,
+    /// The retention time from which the extents may go.
+    #[prost(uint64, tag = "2")]
+    pub due_ms: u64,
+    #[prost(uint32, tag = "3")]
+    pub task: u32,
+    /// The lengths of the old extents.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+}
+/// A row of `recoded`, keyed by the old extent.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ForwardingRow {
+    #[prost(message, repeated, tag = "1")]
+    pub new: ::prost::alloc::vec::Vec<ExtentRef>,
+    /// As in `ReleaseExtents`.
+    #[prost(uint64, tag = "2")]
+    pub batch: u64,
+    /// The old extent is still in `extents`.
+    #[prost(bool, tag = "3")]
+    pub keeps_old: bool,
+}
 /// A version or a record, without its placement. Its SHA-256 is taken of this message without `point` and `is_missing`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CopyRow {
@@ -7035,7 +7267,7 @@ pub struct Command {
     pub following: ::prost::alloc::vec::Vec<Command>,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 156, 157, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 158, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 156, 157, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 158, 159, 160, 161, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -7126,6 +7358,12 @@ pub mod command {
         SetObjectTags(super::SetObjectTags),
         #[prost(message, tag = "158")]
         SetObjectAccess(super::SetObjectAccess),
+        #[prost(message, tag = "159")]
+        SwapExtents(super::SwapExtents),
+        #[prost(message, tag = "160")]
+        ReleaseExtents(super::ReleaseExtents),
+        #[prost(message, tag = "161")]
+        NoteKeptBackups(super::NoteKeptBackups),
         #[prost(message, tag = "42")]
         SetTenant(super::SetTenant),
         #[prost(message, tag = "43")]
@@ -7785,15 +8023,6 @@ pub struct PartRow {
     #[prost(message, repeated, tag = "5")]
     pub extents: ::prost::alloc::vec::Vec<ExtentRef>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ExtentRef {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub id: ::prost::bytes::Bytes,
-    #[prost(uint32, tag = "2")]
-    pub group: u32,
-    #[prost(uint64, tag = "3")]
-    pub length: u64,
-}
 /// Keyed by (group, extent).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExtentRow {
@@ -7895,6 +8124,9 @@ pub struct Totals {
     /// From level 4 on: the hour of the first row of `LockExtensions`, if there is one.
     #[prost(uint64, optional, tag = "40")]
     pub extensions_hour: ::core::option::Option<u64>,
+    /// From level 4 on: the table `recoded` has had a row.
+    #[prost(bool, tag = "41")]
+    pub has_recoded: bool,
 }
 /// The single row with the protection state, from level 2 on.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8164,7 +8396,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 256, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 258, 259, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -8187,6 +8419,8 @@ pub mod request {
         ListOrphans(super::ListOrphans),
         #[prost(message, tag = "256")]
         LocateBay(super::LocateBay),
+        #[prost(message, tag = "257")]
+        RecodeExtents(super::RecodeExtents),
         /// Metadata service, for tenants and S3 gateways.
         #[prost(message, tag = "40")]
         ClusterInfo(super::ClusterInfo),
@@ -8382,6 +8616,10 @@ pub mod request {
         NoteBackup(super::NoteBackup),
         #[prost(message, tag = "163")]
         WhatIf(super::WhatIf),
+        #[prost(message, tag = "258")]
+        PlanRecode(super::PlanRecode),
+        #[prost(message, tag = "259")]
+        NoteKeptBackups(super::NoteKeptBackups),
         #[prost(message, tag = "200")]
         ListCollections(super::ListCollections),
         #[prost(message, tag = "201")]
@@ -8455,7 +8693,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 256, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 258, 259, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -8479,6 +8717,8 @@ pub mod response {
         ListOrphans(super::ListOrphansReply),
         #[prost(message, tag = "256")]
         LocateBay(super::LocateBayReply),
+        #[prost(message, tag = "257")]
+        RecodeExtents(super::RecodeExtentsReply),
         #[prost(message, tag = "40")]
         ClusterInfo(super::ClusterInfoReply),
         #[prost(message, tag = "41")]
@@ -8667,6 +8907,10 @@ pub mod response {
         NoteBackup(super::NoteBackupReply),
         #[prost(message, tag = "163")]
         WhatIf(super::WhatIfReply),
+        #[prost(message, tag = "258")]
+        PlanRecode(super::PlanRecodeReply),
+        #[prost(message, tag = "259")]
+        NoteKeptBackups(super::NoteKeptBackupsReply),
         #[prost(message, tag = "200")]
         ListCollections(super::ListCollectionsReply),
         #[prost(message, tag = "201")]

@@ -44,9 +44,9 @@ pub struct ObjectHint {
     pub put: ExtentId,
     /// The index of the extent within the put, from 0, in the order of their creation.
     pub extent: u32,
-    /// Bytes of the object before this extent: a multiple of a full stripe.
+    /// Bytes of the object before this extent: a multiple of a full stripe, unless the extent is recoded.
     pub extent_offset: u64,
-    /// Bytes of the object in this stripe. Only the object's last stripe may be shorter than a full one.
+    /// Bytes of the object in this stripe. Only the last stripe of the object or of a recoded extent may be short.
     pub stripe_bytes: u32,
     /// The expected size of the whole object. The final size may differ.
     pub object_bytes: Option<u64>,
@@ -62,6 +62,8 @@ pub struct ObjectHint {
     pub part: Option<(CommandId, u32)>,
     /// How a gateway encrypted the bytes, as an [`Encryption`](wire::Encryption) message. Empty without encryption.
     pub encryption: Bytes,
+    /// For a recoded extent: the extent that the client wrote.
+    pub origin: Option<wire::Origin>,
 }
 
 /// Longest description of the encryption.
@@ -87,6 +89,7 @@ impl ObjectHint {
             upload: self.part.map(|(upload, _)| upload.to_wire()).unwrap_or_default(),
             part: self.part.map_or(0, |(_, number)| number),
             encryption: self.encryption.clone(),
+            origin: self.origin.clone(),
         };
         message.encode_to_vec().into()
     }
@@ -121,6 +124,7 @@ impl ObjectHint {
                 number => Some((CommandId::from_wire(&message.upload)?, number)),
             },
             encryption: message.encryption,
+            origin: message.origin,
         };
         hint.check()?;
         Ok(hint)
@@ -140,6 +144,26 @@ impl ObjectHint {
         u64::from(self.k) * u64::from(self.shard_bytes)
     }
 
+    /// Whether the put certainly ends with this stripe, which begins at this offset of the put.
+    pub fn ends_put(&self, offset: u64) -> bool {
+        let bytes = u64::from(self.stripe_bytes);
+        match &self.origin {
+            Some(origin) => origin.put_bytes == Some(offset.saturating_add(bytes)),
+            None => bytes < self.full_stripe_bytes(),
+        }
+    }
+
+    /// The origin of the extents that replace `extent`, which has this hint.
+    pub fn origin_of(&self, extent: &wire::ExtentRef) -> wire::Origin {
+        let is_short = !extent.length.is_multiple_of(self.full_stripe_bytes());
+        self.origin.clone().unwrap_or_else(|| wire::Origin {
+            group: extent.group,
+            extent: extent.id.clone(),
+            offset: self.extent_offset,
+            put_bytes: is_short.then(|| self.extent_offset.saturating_add(extent.length)),
+        })
+    }
+
     fn check(&self) -> Result<(), InvalidInput> {
         let Self { k, m, shard_bytes, stripe_bytes, extent_offset, .. } = *self;
         let full = self.full_stripe_bytes();
@@ -153,7 +177,12 @@ impl ObjectHint {
             ),
             ("stripe length", (1..=full).contains(&u64::from(stripe_bytes))),
             ("encryption", self.encryption.len() <= ENCRYPTION_BYTES_MAX),
-            ("offset", extent_offset <= OBJECT_BYTES_MAX && full > 0 && extent_offset.is_multiple_of(full)),
+            (
+                "offset",
+                extent_offset <= OBJECT_BYTES_MAX
+                    && (self.origin.is_some() || extent_offset.is_multiple_of(full)),
+            ),
+            ("origin", self.origin.iter().all(|origin| ExtentId::from_wire(&origin.extent).is_ok())),
         ];
         match rules.iter().find(|(_, holds)| !holds) {
             Some((what, _)) => Err(InvalidInput::new(format!("the {what} of a hint cannot be: {self:?}"))),
@@ -205,6 +234,7 @@ mod tests {
             matrix: MATRIX,
             part: None,
             encryption: Bytes::new(),
+            origin: None,
         }
     }
 
@@ -228,7 +258,13 @@ mod tests {
         let identified = ObjectHint { tenant_created_ms: 300, ..encrypted };
         expected.extend_from_slice(b"\x88\x01\xac\x02");
         assert_eq!(identified.encode(), expected);
-        assert_eq!(ObjectHint::decode(expected.into()), Ok(identified));
+        assert_eq!(ObjectHint::decode(expected.clone().into()), Ok(identified.clone()));
+        let old = wire::ExtentRef { id: ExtentId(8).to_wire(), group: 5, length: 100 };
+        let recoded = ObjectHint { origin: Some(identified.origin_of(&old)), ..identified };
+        expected.extend_from_slice(b"\x92\x01\x1c\x08\x05\x12\x10\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x08");
+        expected.extend_from_slice(b"\x18\x80\x80\x10\x20\xe4\x80\x10");
+        assert_eq!(recoded.encode(), expected);
+        assert_eq!(ObjectHint::decode(expected.into()), Ok(recoded));
     }
 
     /// The digests follow the hint in bytes that never change, and each can be read without the other.
@@ -259,6 +295,12 @@ mod tests {
             matrix: u32::MAX,
             part: Some((CommandId(u128::MAX), u32::MAX)),
             encryption: vec![1; ENCRYPTION_BYTES_MAX].into(),
+            origin: Some(wire::Origin {
+                group: u32::MAX,
+                extent: ExtentId(1).to_wire(),
+                offset: u64::MAX,
+                put_bytes: Some(u64::MAX),
+            }),
             ..hint()
         };
         let bytes = with_digests(&longest.encode(), &[u64::MAX; SLOTS_MAX]);

@@ -197,6 +197,8 @@ const RANDOM_BITS: u32 = 80;
 const TIME_BITS: u32 = 128 - RANDOM_BITS;
 /// The 24 bits behind the time.
 const LONG_PUT_MARK: u128 = 0xff_ffff << (RANDOM_BITS - 24);
+/// The 48 bits behind the time: "recode" in ASCII.
+const RECODED_MARK: u128 = 0x7265_636f_6465 << u32::BITS;
 
 fn timed(at: Timestamp, random: u128) -> u128 {
     let time = u128::from(at.as_millis() & ((1 << TIME_BITS) - 1));
@@ -213,6 +215,16 @@ impl ExtentId {
     /// Makes the id of an extent under a grant that began at `granted`, with the low 80 bits of `random`.
     pub fn new(granted: Timestamp, random: u128) -> Self {
         Self(timed(granted, random))
+    }
+
+    /// Makes the id of an extent that a recoding writes. Storage nodes write only such extents, and clients none.
+    pub fn of_recoding(granted: Timestamp, random: u128) -> Self {
+        Self::new(granted, RECODED_MARK | random & u128::from(u32::MAX))
+    }
+
+    /// Whether [`of_recoding`](Self::of_recoding) has made the id.
+    pub fn is_of_recoding(self) -> bool {
+        self == Self::of_recoding(self.granted(), self.0)
     }
 
     /// The start of the grant.

@@ -10,7 +10,7 @@
 //! | 1 | 0.1.0 | everything before levels existed |
 //! | 2 | 0.2.0 | levels themselves, removal of buckets and tenants, S3 properties, packs of small shards, protection, growth of profiles |
 //! | 3 | 0.3.0 | checks of gateways' decisions in `apply`, rate limits of tenants, bounded audit of tenants' settings, recovery from attacks and wrong clocks, shared entries of the log, vaults, keys of tenants, the portal |
-//! | 4 | 0.4.0 | restores that keep object lock and versioning together, bounds on settings, markers and uploads, counted extensions of locks, widely spread groups, confirmed labels, changes of profiles, times of arrival, restores of a prefix, further guards of vaults, tombstones of tenants, maintenance and limits of nodes, histories of disks, quotas for long puts, public access, the right to delete versions, undeletes and settings in the portal |
+//! | 4 | 0.4.0 | restores that keep object lock and versioning together, bounds on settings, markers and uploads, counted extensions of locks, widely spread groups, confirmed labels, changes of profiles, times of arrival, restores of a prefix, further guards of vaults, tombstones of tenants, maintenance and limits of nodes, histories of disks, quotas for long puts, public access, the right to delete versions, undeletes and settings in the portal, recoding |
 
 use std::fmt;
 
@@ -69,6 +69,8 @@ impl Level {
     pub const PUBLISHING: Self = Self(4);
     /// The first level with the right to delete versions, and at which members of the portal undelete and change settings.
     pub const SELF_SERVICE: Self = Self(4);
+    /// The first level at which stored data changes its erasure code.
+    pub const RECODING: Self = Self(4);
     /// The newest level that this software knows.
     pub const NEWEST: Self = Self(4);
 

@@ -30,6 +30,7 @@ pub mod name;
 mod pages;
 pub mod portal;
 pub mod public;
+mod recode;
 pub mod serial;
 pub mod settings;
 mod sites;

@@ -141,6 +141,12 @@ pub const MAINTENANCE_MS_MAX: u64 = 3 * DAY_MS;
 pub const APPROVAL_MS: u64 = DAY_MS;
 /// Deleted versions may be purged before the end of their grace when disks are this full.
 pub const PURGE_PERCENT: u8 = 80;
+/// A recoding fills no disk above this level, so that it causes no early purge.
+pub const RECODE_PERCENT: u8 = PURGE_PERCENT - 5;
+/// A recoding usually keeps old extents as long as backups are usually kept.
+pub const RECODE_KEEP_MS: u64 = 7 * DAY_MS;
+/// Most old extents in one batch of a recoding.
+pub const SWAPS_MAX: usize = 64;
 /// After a restore of the metadata, orphaned shards stay this long.
 pub const ORPHANS_KEPT_MS: u64 = 7 * DAY_MS;
 /// Most certificates that can be revoked.

@@ -18,6 +18,8 @@ pub enum Statement<'a> {
     Change(&'a [u8]),
     /// The signer wants its certificate renewed. The authority knows no cluster, so the id is empty.
     Renewal,
+    /// The signer has written or compared the extents of this encoded [`Swaps`](crate::wire::Swaps).
+    Swaps(&'a [u8]),
 }
 
 impl Statement<'_> {
@@ -30,6 +32,7 @@ impl Statement<'_> {
             Self::Full(time_ms) => with(2, &time_ms.to_le_bytes()),
             Self::Change(request) => with(3, request),
             Self::Renewal => with(4, &[]),
+            Self::Swaps(swaps) => with(5, swaps),
         }
     }
 }
@@ -48,6 +51,7 @@ mod tests {
         );
         assert_eq!(encode(Statement::Full(1)), b"cadole statement 1\0\x020123456789abcdef\x01\0\0\0\0\0\0\0");
         assert_eq!(encode(Statement::Change(b"x")), b"cadole statement 1\0\x030123456789abcdefx");
+        assert_eq!(encode(Statement::Swaps(b"x")), b"cadole statement 1\0\x050123456789abcdefx");
         assert_eq!(Statement::Renewal.encode(&[]), b"cadole statement 1\0\x04");
     }
 }

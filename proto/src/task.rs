@@ -10,6 +10,14 @@ impl Task {
     pub fn is_active(&self) -> bool {
         matches!(self.state(), TaskState::Running | TaskState::Paused)
     }
+
+    /// Counts finished work. The totals grow if there was more work than expected.
+    pub fn count_done(&mut self, slots: u64, bytes: u64) {
+        self.slots_done = self.slots_done.saturating_add(slots);
+        self.bytes_done = self.bytes_done.saturating_add(bytes);
+        self.slots_total = self.slots_total.max(self.slots_done);
+        self.bytes_total = self.bytes_total.max(self.bytes_done);
+    }
 }
 
 impl TaskState {

@@ -126,6 +126,9 @@ enum Command {
     /// Disks.
     #[command(subcommand)]
     Disk(DiskCommand),
+    /// Give stored data another erasure code, in place. Shows the plan, asks, waits, and proves the result.
+    #[command(after_help = task::recode::EXAMPLES)]
+    Recode(task::recode::Arguments),
     /// Rebalance the disks: move slots from full disks to empty ones. Shows the plan, asks, and waits.
     #[command(args_conflicts_with_subcommands = true)]
     Rebalance {
@@ -137,7 +140,7 @@ enum Command {
     /// Scrub disks: read and verify all shards, and show the progress.
     #[command(subcommand)]
     Scrub(scrub::Command),
-    /// Running drains, replacements, rebalances, scrubs, deletions and restores, and those that ended recently.
+    /// Running drains, replacements, rebalances, scrubs, deletions, restores and recodings, and those that ended recently.
     #[command(subcommand)]
     Task(TaskCommand),
     /// Placement groups.
@@ -717,6 +720,7 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Salvage(arguments) => return backup::salvage::run(session, arguments).await,
         Command::Whatif(arguments) => whatif::run(session, &arguments).await?,
         Command::Plan(arguments) => return plan::run(session, &arguments).await,
+        Command::Recode(arguments) => return task::recode::run(session, &arguments).await,
         Command::Prove(arguments) => return prove::run(session, arguments).await,
         Command::Energy => energy::run(session).await?,
         Command::Upgrade(command) => upgrade::run(session, command).await?,

@@ -114,7 +114,7 @@ impl Plan {
     /// Returns true if the places of the bytes differ from those in `other`.
     pub(crate) fn differs(&self, other: &Self) -> bool {
         let places = |plan: &Self| -> Vec<_> {
-            plan.extents.iter().map(|extent| (extent.group.epoch, extent.missing)).collect()
+            plan.extents.iter().map(|extent| (extent.id, extent.group.epoch, extent.missing)).collect()
         };
         places(self) != places(other)
     }

@@ -61,6 +61,7 @@ impl BackReferences {
             matrix: matrix(geometry.local_groups()),
             part,
             encryption: encryption.clone(),
+            origin: None,
         };
         Self { encoded: hint.encode(), hint }
     }

@@ -29,6 +29,8 @@ pub struct Losses {
     pub extents: u64,
     /// About this many bytes of objects are in these extents.
     pub bytes: u64,
+    /// The extents of recodings that the state does not know. The old extents that it names instead may be gone.
+    pub recoded: u64,
     /// A node knows a later cluster map than the state has.
     pub has_map_changed: bool,
     /// The nodes that did not answer.
@@ -83,7 +85,8 @@ pub async fn find<E: Env, K: Snapshots>(caller: &Caller<E>, replica: &Replica<K>
     let mut groups =
         stream::iter(map.groups().values()).map(|group| survey.group(group)).buffered(GROUPS_AT_ONCE);
     while let Some(found) = groups.try_next().await? {
-        let (extents, bytes) = found.unwrap_or_default();
+        let Unknown { extents, bytes, recoded } = found.unwrap_or_default();
+        losses.recoded += recoded;
         losses.extents += extents;
         losses.bytes += bytes;
         losses.groups_unknown += u64::from(found.is_none());
@@ -96,6 +99,14 @@ fn target(state: &MetaState, node: NodeId) -> Option<Target> {
     Some(Target { address, expect: Expect::Exactly(Identity::Node(node)) })
 }
 
+/// The extents of a group that the state does not know.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Unknown {
+    extents: u64,
+    bytes: u64,
+    recoded: u64,
+}
+
 struct Survey<'a, E: Env, K> {
     caller: &'a Caller<E>,
     replica: &'a Replica<K>,
@@ -105,16 +116,16 @@ struct Survey<'a, E: Env, K> {
 
 impl<E: Env, K: Snapshots> Survey<'_, E, K> {
     /// The unknown extents of a group and their bytes, by the disk that has most of them. A disk whose slot has moved has none.
-    async fn group(&self, group: &Group) -> Result<Option<(u64, u64)>, Error> {
+    async fn group(&self, group: &Group) -> Result<Option<Unknown>, Error> {
         let k = self.state.map().profiles().get(&group.profile).map_or(1, |profile| profile.k() as u64);
         let mut most = None;
         for slot in &group.slots {
             most = most.max(self.disk(group, slot.disk).await?);
         }
-        Ok(most.map(|(extents, shard_bytes)| (extents, shard_bytes * k)))
+        Ok(most.map(|of_slot| Unknown { bytes: of_slot.bytes * k, ..of_slot }))
     }
 
-    async fn disk(&self, group: &Group, disk: DiskId) -> Result<Option<(u64, u64)>, Error> {
+    async fn disk(&self, group: &Group, disk: DiskId) -> Result<Option<Unknown>, Error> {
         let node = self
             .state
             .map()
@@ -132,7 +143,8 @@ impl<E: Env, K: Snapshots> Survey<'_, E, K> {
             stripe: StripeIndex(0),
             slot: SlotIndex(0),
         };
-        let (mut extents, mut bytes, mut is_known) = (0, 0, true);
+        let mut unknown = Unknown::default();
+        let mut is_lost_put = false;
         loop {
             let list =
                 wire::ListShards { disk: disk.0, group: group.id.0, after: Some(after.into()), limit: 0 };
@@ -148,14 +160,16 @@ impl<E: Env, K: Snapshots> Survey<'_, E, K> {
                         kv.get(tables::EXTENTS, &key)?
                             .map_or_else(|| kv.get(tables::GARBAGE, &key), |row| Ok(Some(row)))
                     });
-                    is_known = row?.is_some();
-                    extents += u64::from(!is_known);
+                    let is_unknown = row?.is_none();
+                    is_lost_put = is_unknown && !name.extent.is_of_recoding();
+                    unknown.extents += u64::from(is_lost_put);
+                    unknown.recoded += u64::from(is_unknown && !is_lost_put);
                 }
-                bytes += if is_known { 0 } else { u64::from(stat.shard_bytes) };
+                unknown.bytes += if is_lost_put { u64::from(stat.shard_bytes) } else { 0 };
                 after = name;
             }
             if !page.more || after <= before {
-                return Ok(Some((extents, bytes)));
+                return Ok(Some(unknown));
             }
         }
     }

@@ -169,6 +169,11 @@ impl Profile {
         self.shard_bytes
     }
 
+    /// The bytes of an object in a full stripe.
+    pub fn stripe_bytes(&self) -> u64 {
+        self.k() as u64 * u64::from(self.shard_bytes())
+    }
+
     /// At most [`Self::losses_max`] slots of a group lie in one domain of this kind.
     pub fn failure_domain(&self) -> FailureDomain {
         self.failure_domain
@@ -260,6 +265,12 @@ impl TryFrom<wire::Profile> for Profile {
         };
         let slots_per_disk = Some(wire.slots_per_disk).filter(|slots| *slots > 0);
         Ok(Self::parse(ProfileId(wire.id), settings)?.with_slots_per_disk(slots_per_disk))
+    }
+}
+
+impl From<&Profile> for wire::ErasureCode {
+    fn from(profile: &Profile) -> Self {
+        Self { k: profile.k() as u64, m: profile.m() as u64, local_groups: profile.local_groups().to_wire() }
     }
 }
 

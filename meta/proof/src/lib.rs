@@ -24,7 +24,7 @@ mod signed;
 
 pub use prover::{Options, Progress, Prover};
 pub use report::{
-    Confidence, Counts, Fault, Finding, Owner, OwnerKind, Report, ShardFault, Tolerated, Verdict,
+    Confidence, Counts, Fault, Finding, Owner, OwnerKind, Recoding, Report, ShardFault, Tolerated, Verdict,
 };
 pub use signed::SignedReport;
 

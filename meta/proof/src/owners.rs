@@ -3,12 +3,12 @@
 //! Copies share extents, and no index leads from an extent to all of its objects. So this module searches a checkpoint of the
 //! metadata, which it reads like a backup. [`tables`] describes the keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use env::{Env, Table};
 use meta::state::db::tables::{
-    self, BUCKETS, CONTENTS, COPIES, DELETED, OBJECTS, PARTS, TENANTS, UPLOADS, VERSIONS,
+    self, BUCKETS, CONTENTS, COPIES, DELETED, OBJECTS, PARTS, RECODED, TENANTS, UPLOADS, VERSIONS,
 };
 use proto::prost::Message;
 use proto::{InvalidInput, wire};
@@ -33,10 +33,16 @@ pub(crate) async fn name<E: Env>(
     if findings.is_empty() {
         return Ok(());
     }
-    let index = prover.ask(wire::BeginBackup { after_index: 0 }).await?.head.unwrap_or_default().index;
-    let mut search = Search { extents: ids.into_iter().zip(0..).collect(), findings, ..Search::default() };
+    let wire::BackupHead { index, totals, .. } =
+        prover.ask(wire::BeginBackup { after_index: 0 }).await?.head.unwrap_or_default();
+    let extents = ids.into_iter().zip((0..).map(|finding| BTreeSet::from([finding]))).collect();
+    let has_hops_left = totals.is_some_and(|totals| totals.has_recoded);
+    let mut search = Search { extents, findings, has_hops_left, ..Search::default() };
     let mut searched = 0;
-    for table in SEARCHED {
+    let mut others = SEARCHED.into_iter();
+    while let Some(table) =
+        if std::mem::take(&mut search.has_hops_left) { Some(RECODED) } else { others.next() }
+    {
         let mut next = Some(tables::totals_key());
         while let Some(after_key) = next {
             let read = wire::ReadBackup { index, after_index: 0, after_table: table.to_owned(), after_key };
@@ -65,7 +71,12 @@ pub(crate) async fn name<E: Env>(
 struct Search<'a> {
     findings: &'a mut [Finding],
     names: usize,
-    extents: BTreeMap<(u32, Bytes), usize>,
+    /// The findings in each extent, or in its successors.
+    extents: BTreeMap<(u32, Bytes), BTreeSet<usize>>,
+    /// The forwarding rows have to be searched once more, for the names of extents before an earlier recoding.
+    has_hops_left: bool,
+    /// The findings in old extents that a recoding still keeps.
+    replaced: BTreeSet<usize>,
     tenants: BTreeMap<u32, String>,
     /// The names of the tenant and of the bucket.
     buckets: BTreeMap<u32, (String, String)>,
@@ -79,6 +90,16 @@ impl Search<'_> {
     fn row(&mut self, table: Table, row: &wire::SnapshotRow) -> Option<()> {
         let (key, value) = (row.key.get(size_of::<proto::PartitionId>()..)?, row.value.clone());
         match table {
+            RECODED => {
+                let (group, id) = tables::extent_of(&row.key).ok()?;
+                let old = (group.0, id.to_wire());
+                let is_own = |finding: &&usize| self.findings[**finding].extent == id.to_string();
+                self.replaced.extend(self.extents.get(&old).into_iter().flatten().filter(is_own));
+                for finding in self.among(&wire::ForwardingRow::decode(value).ok()?.new) {
+                    self.has_hops_left |=
+                        self.extents.entry(old.clone()).or_default().insert(finding) && id.is_of_recoding();
+                }
+            }
             TENANTS => {
                 let tenant = wire::TenantRow::decode(value).ok()?;
                 self.tenants.insert(tenant.id, tenant.name);
@@ -136,7 +157,9 @@ impl Search<'_> {
     fn among(&self, extents: &[wire::ExtentRef]) -> Vec<usize> {
         extents
             .iter()
-            .filter_map(|extent| self.extents.get(&(extent.group, extent.id.clone())).copied())
+            .filter_map(|extent| self.extents.get(&(extent.group, extent.id.clone())))
+            .flatten()
+            .copied()
             .collect()
     }
 
@@ -153,6 +176,7 @@ impl Search<'_> {
         number: u64,
     ) {
         self.names += 1;
+        let kind = if self.replaced.contains(&finding) { OwnerKind::Recoded } else { kind };
         self.findings[finding].objects.push(Owner { tenant, bucket, key: text(key), kind, number });
     }
 }

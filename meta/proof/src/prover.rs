@@ -32,6 +32,8 @@ const ROUND_PAUSE: Duration = Duration::from_secs(1);
 pub struct Options {
     /// The groups to check; `None` for the whole cluster.
     pub groups: Option<Vec<u32>>,
+    /// The task of a recoding that is done, which the report describes, too.
+    pub recoding: Option<u32>,
     /// The approximate number of stripes to read; `None` reads all.
     pub sample: Option<u64>,
     /// The rate at which all disks together read shards; 0 for no limit.
@@ -49,7 +51,15 @@ impl Default for Options {
     fn default() -> Self {
         let timeout = Duration::from_secs(30);
         // The shards of a page of small objects fit into one listing of a disk.
-        Self { groups: None, sample: None, bytes_per_s: 0, findings_max: 10_000, page_extents: 960, timeout }
+        Self {
+            groups: None,
+            recoding: None,
+            sample: None,
+            bytes_per_s: 0,
+            findings_max: 10_000,
+            page_extents: 960,
+            timeout,
+        }
     }
 }
 
@@ -84,6 +94,7 @@ impl<E: Env> Prover<E> {
         let status = self.ask(wire::GetStatus::first_page()).await?;
         let cluster = ClusterId::from_wire(&status.cluster_id)?;
         caller.local().join(cluster).map_err(CallError::from)?;
+        let recoding = self.recoding().await?;
         let map = self.topology().await?;
         let groups = options.groups.clone().unwrap_or_else(|| map.groups().keys().map(|id| id.0).collect());
         let (extents, stripes) = estimate(&status, &map, groups.len());
@@ -118,9 +129,30 @@ impl<E: Env> Prover<E> {
             confidence: confidence(&counts),
             findings,
             naming_error: named.err().map(|error| error.to_string()),
+            recoding,
         };
         let signature = caller.env().net().sign(&report.signed_bytes())?;
         Ok(SignedReport::new(report, signature))
+    }
+
+    async fn recoding(&self) -> Result<Option<crate::Recoding>, Error> {
+        let Some(id) = self.options.recoding else { return Ok(None) };
+        let tasks = self.ask(wire::ListTasks {}).await?.tasks;
+        let task = tasks.iter().find(|task| task.id == id && task.state() == wire::TaskState::Done);
+        let (task, order) = task.zip(task.and_then(wire::Task::recode)).ok_or_else(|| {
+            proto::InvalidInput::new(format!(
+                "task {id} is no recoding that is done: see `clusterctl task ls`"
+            ))
+        })?;
+        Ok(Some(crate::Recoding {
+            task: id,
+            order: order.to_string(),
+            began_ms: task.created_ms,
+            ended_ms: task.ended_ms,
+            extents: task.slots_done,
+            bytes: task.bytes_done,
+            remark: task.reason.clone(),
+        }))
     }
 
     pub(crate) async fn ask<R: Request>(&self, request: R) -> Result<R::Reply, CallError> {

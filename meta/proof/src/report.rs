@@ -26,6 +26,29 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// The reason why the findings lack names of objects.
     pub naming_error: Option<String>,
+    /// The recoding at whose end the proof was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recoding: Option<Recoding>,
+}
+
+/// A recoding that was done when the proof began.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Recoding {
+    /// The id of its task.
+    pub task: u32,
+    /// The text that operators have signed.
+    pub order: String,
+    /// Cluster time at its beginning.
+    pub began_ms: u64,
+    /// Cluster time at its end.
+    pub ended_ms: u64,
+    /// The extents that it has replaced.
+    pub extents: u64,
+    /// The bytes of objects in these extents.
+    pub bytes: u64,
+    /// The data that it has left out; usually empty.
+    pub remark: String,
 }
 
 /// The answer of a proof.
@@ -181,4 +204,6 @@ pub enum OwnerKind {
     Copied,
     /// A part of an incomplete upload.
     Part,
+    /// A version or a part that is read from recoded extents now. Only older backups need this extent.
+    Recoded,
 }

@@ -27,6 +27,8 @@ const SLOTS_MIN: u64 = 16;
 pub struct Pace {
     seen: BTreeMap<u32, History>,
     made_bytes_per_s_max: u64,
+    /// By task: the reason why a recoding waits, from the last round of the recoder.
+    pub recodings_waiting: BTreeMap<u32, String>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -85,7 +87,8 @@ impl Pace {
     /// The pace of each task that has been measured for some time.
     pub fn all(&self) -> Vec<wire::TaskPace> {
         let pace = |(id, seen): (&u32, &History)| {
-            let (rate, stuck) = (seen.bytes_per_s(), seen.stuck.clone());
+            let rate = seen.bytes_per_s();
+            let stuck = seen.stuck.as_ref().or(self.recodings_waiting.get(id)).cloned();
             let is_known = rate.is_some() || stuck.is_some();
             let (bytes_per_s, stuck) = (rate.unwrap_or_default(), stuck.unwrap_or_default());
             is_known.then_some(wire::TaskPace { id: *id, bytes_per_s, stuck })

@@ -104,19 +104,27 @@ impl Voters {
         Ok(unsettled.or_else(|| self.no_majority_without(ids)))
     }
 
+    /// A voter that is unresponsive or far behind.
+    pub fn absent(&self) -> Option<u64> {
+        self.all()
+            .find(|(member, status)| member.voter && !self.is_ready(status))
+            .map(|(member, _)| member.id)
+    }
+
+    fn is_ready(&self, status: &wire::MemberStatus) -> bool {
+        status.answered_ms_ago.is_some_and(|ago| ago <= self.silence_max_ms)
+            && status.stalled_ms == 0
+            && status.matched_index.saturating_add(ENTRIES_BEHIND_MAX) >= self.last_index
+    }
+
     /// `None` if the other voters are a majority that can continue at once.
     pub fn no_majority_without(&self, ids: &[u64]) -> Option<String> {
-        let is_ready = |status: &wire::MemberStatus| {
-            status.answered_ms_ago.is_some_and(|ago| ago <= self.silence_max_ms)
-                && status.stalled_ms == 0
-                && status.matched_index.saturating_add(ENTRIES_BEHIND_MAX) >= self.last_index
-        };
         let voters = Vec::from_iter(self.all().filter(|(member, _)| member.voter));
         let (ready, away): (Vec<_>, Vec<_>) = voters
             .iter()
             .copied()
             .filter(|(member, _)| !ids.contains(&member.id))
-            .partition(|(_, status)| is_ready(status));
+            .partition(|(_, status)| self.is_ready(status));
         let mut text = format!(
             "{} of {} metadata servers would be left, which is no majority",
             ready.len(),

@@ -179,7 +179,8 @@ fn judge_voters(
     Ok(())
 }
 
-/// Counts the groups with data by what the failures do to them. Returns the unreadable ones.
+/// Counts the groups with data by what the failures do to them. Returns the unreadable ones. The old extents of a recoding
+/// count for the groups and their repair, since backups need them, but not as bytes of objects.
 fn judge_groups(
     state: &MetaState,
     kv: &dyn KvRead,
@@ -195,7 +196,7 @@ fn judge_groups(
         let count = |amount: &mut Option<wire::Amount>| {
             let amount = amount.get_or_insert_default();
             amount.groups += 1;
-            amount.bytes = amount.bytes.saturating_add(state.group_bytes(group.id));
+            amount.bytes = amount.bytes.saturating_add(state.current_bytes(group.id));
         };
         let left = left_of(state, kv, map, profile, group)?;
         if !left.readable {

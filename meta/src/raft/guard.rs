@@ -140,6 +140,7 @@ impl<E: DaemonEnv> Guard<E> {
             let mut comparison = Comparison::new(&own, new.state(), self.env.rng().u128())?;
             self.verify(&comparison.signed())?;
             while comparison.step(&*kv, &*new.kv)? {
+                self.verify(&comparison.signed_in_step())?;
                 self.env.clock().sleep(PAGE_PAUSE).await;
             }
             Ok(())

@@ -11,6 +11,7 @@ use proto::{ErrorCode, Failure, wire};
 
 use super::changes::Sender;
 use super::service::{ServerState, failed};
+use crate::recoder;
 use crate::state::keys::{self, census};
 use crate::state::objects::{get, uploads};
 use crate::state::portal;
@@ -144,6 +145,10 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::ListTasks(_) => self.list_tasks().await.map(Reply::ListTasks),
             Call::CanStop(query) => self.can_stop(query).await.map(Reply::CanStop),
             Call::WhatIf(query) => self.what_if(&query).await.map(Reply::WhatIf),
+            Call::PlanRecode(plan) => self
+                .search(|state, _| recoder::plan(state, &plan.order.unwrap_or_default(), &self.fills(state)))
+                .await
+                .map(Reply::PlanRecode),
             Call::BeginBackup(begin) => self.begin_backup(begin).await.map(Reply::BeginBackup),
             Call::ReadBackup(read) => self.read_backup(&read).await.map(Reply::ReadBackup),
             Call::TransferLeader(to) => self.transfer_leader(to, timeout).await.map(Reply::TransferLeader),
@@ -172,6 +177,7 @@ impl<E: DaemonEnv> ServerState<E> {
             | Call::NodeInfo(_)
             | Call::LocateBay(_)
             | Call::DoubtShard(_)
+            | Call::RecodeExtents(_)
             | Call::WitnessDisks(_) => {
                 Err(Failure::new(ErrorCode::InvalidRequest, "only storage nodes answer this call"))
             }

@@ -8,7 +8,7 @@
 //! the state with the reports of nodes, [`deleting`] empties deleted buckets, and [`follower`] answers reads on followers.
 //! [`completions`] corrects the salts of encrypted uploads below level 3, and [`ledgers`] adds the free space to ledgers.
 //! [`probes`] checks the nodes for which a put waits, and [`space`] keeps the volumes from filling up. [`preview`] applies a
-//! command to a copy of the state before its turn.
+//! command to a copy of the state before its turn, and [`recoding`] runs the jobs of recodings.
 
 mod access;
 mod attestations;
@@ -29,6 +29,7 @@ mod preview;
 mod probes;
 mod queries;
 mod reach;
+mod recoding;
 mod service;
 mod sites;
 mod space;
@@ -156,6 +157,7 @@ impl<E: DaemonEnv> Server<E> {
             env.spawn().spawn("meta-failover", failover::watch_leader(service.clone())),
             env.spawn().spawn("meta-reach", reach::watch(service.clone())),
             env.spawn().spawn("meta-delete", deleting::run(service.clone())),
+            env.spawn().spawn("meta-recode", recoding::run(service.clone())),
             env.spawn().spawn("meta-space", space::watch(service.clone())),
             env.spawn().spawn("meta-log", space::bound_log(service.clone())),
             env.spawn().spawn("meta-compact", space::compact(service.clone())),

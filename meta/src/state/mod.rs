@@ -21,7 +21,7 @@
 //! write of its batch.
 //!
 //! Commands and queries are grouped by subject: [`objects`], [`tenants`], [`cluster`], [`work`], [`tasks`], [`protect`],
-//! [`incident`], [`keys`], [`portal`] and [`sites`]. [`db`] has the tables below them.
+//! [`incident`], [`keys`], [`portal`], [`recode`] and [`sites`]. [`db`] has the tables below them.
 //!
 //! Left to others: agreeing on the order of commands, waiting, and access rights.
 
@@ -38,6 +38,7 @@ pub mod objects;
 mod parse;
 pub mod portal;
 pub mod protect;
+pub mod recode;
 mod repairs;
 pub mod restore;
 pub mod sites;
@@ -96,6 +97,8 @@ pub struct MetaState {
     work: WorkIndex,
     tasks: CopyOnWrite<Tasks>,
     group_bytes: GroupBytes,
+    /// The part of `group_bytes` that a recoding has replaced and not released yet.
+    replaced_bytes: GroupBytes,
     access_keys: CopyOnWrite<BTreeMap<String, wire::AccessKey>>,
     protection: CopyOnWrite<wire::ProtectionRow>,
     requests: CopyOnWrite<BTreeMap<CommandId, protect::changes::Request>>,
@@ -140,6 +143,7 @@ impl MetaState {
             Ok(())
         })?;
         state.group_bytes = cluster::group_bytes::load(kv, state.totals.group_bytes_kept)?;
+        state.replaced_bytes = recode::rows::load_replaced_bytes(kv)?;
         let oldest = |table| {
             let first = kv.scan(table, &t::whole_table(), env::Order::Ascending, 1)?;
             first.first().map(|(key, _)| t::command_of(key)).transpose()

@@ -183,14 +183,27 @@ impl Answers {
         voters.iter().filter_map(|id| self.0.get(id))
     }
 
-    /// Whether a majority has given the same answer, with the same voters, so that there is no need to wait for more.
+    /// Whether enough servers have given the same answer, with the same voters, so that there is no need to wait for more.
     fn agree(&self, voters: &Voters) -> bool {
-        let is_shared = |reply| self.of(voters).filter(|other| *other == reply).count() > voters.len() / 2;
+        let is_shared = |reply: &wire::ConfirmDropsReply| {
+            let needed = if reply.successors.is_empty() { voters.len() / 2 + 1 } else { voters.len() };
+            self.of(voters).filter(|other| *other == reply).count() >= needed
+        };
         self.of(voters).any(|reply| reply.voters.iter().eq(voters) && is_shared(reply))
     }
 
     /// The fewest stripes of an extent that are enough for a majority.
+    ///
+    /// The old extent of a recoding goes only if all voters name the same successors. A leader can show its followers different
+    /// logs. It could then free the old extent with one follower, and the new extents with the other.
     fn needed(&self, voters: &Voters, place: usize) -> Option<u32> {
+        let named = Vec::from_iter(
+            self.of(voters).filter_map(|reply| reply.successors.get(&u32::try_from(place).ok()?)),
+        );
+        if named.first().is_some_and(|first| named.iter().filter(|row| *row == first).count() == voters.len())
+        {
+            return Some(0);
+        }
         let mut needed: Vec<u32> =
             self.of(voters).filter_map(|reply| reply.stripes_needed.get(place).copied()).collect();
         needed.sort_unstable();
@@ -252,6 +265,31 @@ mod tests {
         assert_eq!(needed(&[(1, 0), (2, 5)]), Some(5));
         assert_eq!(needed(&[(1, 0), (2, 5), (3, u32::MAX)]), Some(5));
         assert_eq!(needed(&[(1, 0), (2, 0), (3, u32::MAX)]), Some(0));
+    }
+
+    /// A majority does not free the old extent of a recoding, and neither do voters that name different successors.
+    #[test]
+    fn old_extents_need_all_voters() {
+        let voters = [1, 2, 3].into();
+        for (rows, is_free) in [
+            (&["a", "a", "a"][..], true),
+            (&["a", "a"], false),
+            (&["a", "a", "b"], false),
+            (&["a", "a", ""], false),
+        ] {
+            let reply = |row: &&'static str| wire::ConfirmDropsReply {
+                stripes_needed: vec![u32::MAX],
+                voters: vec![1, 2, 3],
+                successors: (!row.is_empty()).then(|| (0, (*row).into())).into_iter().collect(),
+                ..Default::default()
+            };
+            let answers = Answers((1..).zip(rows.iter().map(reply)).collect());
+            assert_eq!(
+                (answers.needed(&voters, 0) == Some(0), answers.agree(&voters)),
+                (is_free, is_free),
+                "{rows:?}"
+            );
+        }
     }
 
     /// The node follows changes of membership, but not the claim of one server.

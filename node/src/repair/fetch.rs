@@ -22,11 +22,11 @@ const REMEMBERED_TIMES: u32 = 20;
 const REMEMBERED_MIN: Duration = Duration::from_secs(2);
 
 /// A shard with valid checksums.
-pub(super) struct Fetched {
-    pub(super) bytes: Bytes,
-    pub(super) tenant_tag: TenantTag,
+pub(crate) struct Fetched {
+    pub(crate) bytes: Bytes,
+    pub(crate) tenant_tag: TenantTag,
     /// The hint about the object and the stripe. Empty for shards written before hints existed.
-    pub(super) hint: Bytes,
+    pub(crate) hint: Bytes,
 }
 
 /// The recent latency of each disk that this node has read from, with the time of its last answer.
@@ -51,7 +51,7 @@ impl Latencies {
 
 /// Reads the shards that `slot` has of the stripes of a run. A peer may answer with the first shards only, as older nodes always
 /// do. It is then asked for the rest.
-pub(super) async fn fetch<E: DaemonEnv>(
+pub(crate) async fn fetch<E: DaemonEnv>(
     node: &Node<E>,
     (from, slot): (&DiskAt, SlotIndex),
     run: &[ExpectedShard],

@@ -7,7 +7,7 @@
 //! [`vacate`] drops the shards of slots that have moved away.
 
 pub(crate) mod damage;
-mod fetch;
+pub(crate) mod fetch;
 mod obtain;
 pub(crate) mod quarantine;
 pub(crate) mod rebuild;

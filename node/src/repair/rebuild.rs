@@ -14,7 +14,7 @@ use codec::{Codec, SlotMask};
 use env::{Clock, DaemonEnv, Priority};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
-use proto::{DiskId, ErrorCode, ExtentId, Failure, ShardName, SlotIndex, StripeIndex, wire};
+use proto::{DiskId, ErrorCode, ExtentId, Failure, ShardName, SlotIndex, wire};
 
 use super::fetch::Fetched;
 use super::obtain::{Search, is_as_written};
@@ -23,7 +23,7 @@ use crate::membership::map::Placement;
 use crate::node::Node;
 use crate::pace::Pacer;
 use crate::repair::damage::Loss;
-use crate::run::{ExpectedShard, bytes_of, names_of, runs};
+use crate::run::{ExpectedShard, bytes_of, names_of, runs, shards_of};
 use crate::traffic::budget::Budget;
 use store::{NewShard, Presence, StoreError};
 
@@ -125,12 +125,7 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
 
     fn shards_of(&self, extent: ExtentToRepair) -> Result<Vec<ExpectedShard>, Failure> {
         let layout = self.placement.geometry.extent(extent.length)?;
-        let shard = |stripe| {
-            let name =
-                ShardName { group: self.placement.group, extent: extent.extent, stripe, slot: self.slot };
-            Some(ExpectedShard { name, bytes: layout.shard_bytes(stripe)? })
-        };
-        Ok((0..layout.stripes()).map(StripeIndex).filter_map(shard).collect())
+        Ok(shards_of(self.placement.group, extent.extent, self.slot, layout))
     }
 
     fn disk(&self) -> DiskId {

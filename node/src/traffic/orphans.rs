@@ -38,7 +38,8 @@ pub(super) async fn list<E: DaemonEnv>(
     }
     let next = Some((*names.last().unwrap_or(&first)).into());
     let mut reply = wire::ListOrphansReply { next, ..Default::default() };
-    names.retain(|name| !known.contains(&name.extent));
+    // The extents of a recoding are no puts. An older `clusterctl` would take a part of an object for a new version.
+    names.retain(|name| !known.contains(&name.extent) && !name.extent.is_of_recoding());
     for some in names.chunks(READS_AT_ONCE) {
         let reads: Vec<_> = some.iter().map(|name| store.header(*name, Priority::Repair)).collect();
         for header in try_join_all(reads).await? {

@@ -10,7 +10,7 @@ use env::{Clock, DaemonEnv, Disks, Elapsed, Net, Priority};
 use proto::calls::Service;
 use proto::grant::Scope;
 use proto::limits::{
-    BLOCK_BYTES, HINT_BYTES_MAX, LIST_PAGE_MAX, PURGE_PERCENT, RUN_BYTES_MAX, RUN_SHARDS_MAX,
+    BLOCK_BYTES, HINT_BYTES_MAX, LIST_PAGE_MAX, PURGE_PERCENT, RECODE_PERCENT, RUN_BYTES_MAX, RUN_SHARDS_MAX,
 };
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
@@ -24,7 +24,7 @@ use crate::disks::StoreOf;
 use crate::membership::map::WriteVerdict;
 use crate::node::Node;
 use crate::run::{self, ExpectedShard};
-use crate::scrub;
+use crate::{recode, scrub};
 use store::{Code, Durable, HEADER_BYTES, NewShard, ShardRead, ShardStat};
 
 /// Time for the bytes of a shard to arrive.
@@ -62,6 +62,9 @@ impl<E: DaemonEnv> Handler<E> for ShardService<E> {
                 Ok(Answer::new(Reply::ListOrphans(page)))
             }
             Call::WitnessDisks(_) => self.witness().await,
+            Call::RecodeExtents(call) => {
+                Ok(Answer::new(Reply::RecodeExtents(Box::pin(recode::answer(&self.0, call)).await?)))
+            }
             Call::NodeInfo(_) => Ok(self.info().await),
             Call::LocateBay(call) => self.locate(call).await,
             Call::DoubtShard(call) => self.check_suspect(call).await,
@@ -95,6 +98,7 @@ impl<E: DaemonEnv> ShardService<E> {
         if self.0.repair.vacating.slot(store.superblock().uuid, name.group) == Some(name.slot) {
             return Err(busy_dropping(name.group));
         }
+        let priority = self.admit_writer(&incoming.peer, &name, &store)?;
         let spent = self.0.traffic.writes.spend(disk, shard_bytes).await?;
         let mut shard = NewShard::new(name, epoch, tenant_tag, shard_bytes)?;
         shard = shard.with_code(code).with_hint(call.hint)?;
@@ -112,12 +116,41 @@ impl<E: DaemonEnv> ShardService<E> {
         let shard = shard.check(&call.block_crc32c)?;
         let node = self.0.clone();
         let work = async move {
-            let written = node.timed(disk, Priority::Client, store.put(shard, Priority::Client)).await;
+            let written = node.timed(disk, priority, store.put(shard, priority)).await;
             drop(spent);
             written
         };
         let written = self.0.finish("write-shard", work).await??;
         Ok(Answer::new(Reply::WriteShard(acknowledge(&written))))
+    }
+
+    /// Nodes write the new extents of recodings, and clients all others. A recoding stops before the disk is short of space, or a
+    /// leader could have deleted versions purged early by filling the disks.
+    fn admit_writer(
+        &self,
+        peer: &Identity,
+        name: &ShardName,
+        store: &StoreOf<E>,
+    ) -> Result<Priority, Failure> {
+        let membership = &self.0.membership;
+        let (granted, now) = (name.extent.granted(), membership.leader.cluster_now());
+        let is_leased = granted.as_millis().abs_diff(now.as_millis()) <= proto::limits::GRANT_MS;
+        match (peer.role() == Role::Node, name.extent.is_of_recoding()) {
+            (false, false) => Ok(Priority::Client),
+            (true, true) if is_leased && membership.local.required() >= proto::Level::RECODING => {
+                let report = store.last_report();
+                let limits = [(report.usable_bytes, PURGE_PERCENT), (report.capacity_bytes, RECODE_PERCENT)];
+                if limits.iter().any(|(bytes, percent)| report.used_bytes > bytes / 100 * u64::from(*percent))
+                {
+                    return Err(Failure::new(ErrorCode::DiskFull, "the disk is too full for a recoding"));
+                }
+                Ok(Priority::Move)
+            }
+            _ => Err(Failure::new(
+                ErrorCode::Forbidden,
+                format!("{peer} may not write extent {}", name.extent),
+            )),
+        }
     }
 
     /// Checks whether the shard may be written. Returns the largest length of a shard, and the code of the group.

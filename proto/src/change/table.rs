@@ -15,6 +15,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::{deletion, path};
+use crate::limits::RECODE_KEEP_MS;
 use crate::sites::vault_level;
 use crate::text::quoted;
 use crate::time::Period;
@@ -226,5 +227,11 @@ changes! {
     UndoErasure(undo) {
         tenant: None, level: Level::TENANT_KEYS, is_proof: false, needs_two: true,
         command: None, is_shown: undo.keys.iter().all(wire::TenantKey::is_as_requested), text: undo,
+    }
+
+    Recode(order) {
+        tenant: Some(order.tenant.as_str()).filter(|tenant| !tenant.is_empty()), level: Level::RECODING, is_proof: true,
+        needs_two: order.may_weaken || order.keep_ms < RECODE_KEEP_MS && safeguards.needs_two_persons,
+        command: None, is_shown: order.from.is_empty() || order.tenant.is_empty() && order.bucket.is_empty(), text: order,
     }
 }

@@ -236,6 +236,10 @@ commands! {
             handler: record_calls -> Done, id: None, level: Level::PROTECTION,
             audit: Some(record("note-calls", "").only_if_refused()), approval: Approval::None,
         }
+        NoteKeptBackups(_) {
+            call: "note-kept-backups" -> NoteKeptBackupsReply, nobody, [Operator, Meta],
+            handler: record_kept_backups -> Done, id: None, level: Level::RECODING, audit: None, approval: Approval::None,
+        }
         NoteBackup(note) {
             call: "note-backup" -> NoteBackupReply, nobody, [Operator, Meta],
             handler: record_backup -> Done, id: None, level: Level::PROTECTION,
@@ -394,6 +398,11 @@ commands! {
             handler: purge -> Done, id: None, level: Level::PROTECTION,
             audit: None, approval: Approval::Signatures(attested(&purge.full, Statement::Full)),
         }
+        SwapExtents(swap) {
+            handler: swap_extents -> Done, id: None, level: Level::RECODING,
+            audit: None, approval: Approval::Signatures(swap.signed()),
+        }
+        ReleaseExtents(_) { handler: release_extents -> Done, id: None, level: Level::RECODING, audit: None, approval: Approval::None, }
         FailDisk(fail) {
             handler: fail_disk -> Task, id: None, level: Level::FIRST,
             audit: Some(record("fail-disk", format!("disk {}, {}", fail.disk, quoted(&fail.reason)))), approval: Approval::None,

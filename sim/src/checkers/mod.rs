@@ -30,6 +30,7 @@ pub(crate) mod proofs;
 mod raft;
 mod rebalance;
 mod receipts;
+pub mod recoding;
 mod refusals;
 pub(crate) mod reports;
 pub(crate) mod rules;
@@ -227,6 +228,12 @@ pub const TABLE: &[Checker] = &[
         "each shard of an acknowledged put has the bytes that follow from the put, at its commit and after each repair and move",
         "most objects are replaced before a read has used all their shards",
         "checkers/shards.rs",
+    ),
+    checker(
+        recoding::NAME,
+        "a recoding ends with no extent of the old code left, keeps old extents for the kept backups, and bare disks return its objects at each step",
+        "a recoding destroys shards of locked data",
+        "checkers/recoding.rs, run/recode.rs",
     ),
     checker(
         proofs::NAME,
@@ -542,6 +549,7 @@ impl Watchers {
         let disks = oracle::disks(cluster);
         promised::check(cluster, latest, &disks);
         self.shards.check(cluster, &disks);
+        recoding::check(cluster, latest, &disks, self.samples);
         log_alone::check_one(cluster, &disks, self.samples);
         if self.samples.is_multiple_of(CORRUPT_DISKS) {
             corrupt_disks::check(cluster, &disks, self.samples);

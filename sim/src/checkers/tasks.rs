@@ -86,6 +86,7 @@ impl Tasks {
                 | TaskKind::DeleteBucket
                 | TaskKind::DeleteTenant
                 | TaskKind::Restore
+                | TaskKind::Recode
         );
         if leaves && task.slots_done > seen.slots_max {
             return Err(format!("{} slots were to leave when it began, so many cannot have", seen.slots_max));
@@ -102,6 +103,7 @@ fn ending(task: &Task) -> Option<&'static str> {
         (TaskState::Done, TaskKind::FailDisk) => Some("a disk that was given up was left"),
         (TaskState::Done, TaskKind::ReplaceDisk) => Some("a replacement was done"),
         (TaskState::Done, TaskKind::Rebalance) => Some("a rebalance was done"),
+        (TaskState::Done, TaskKind::Recode) => Some("a recoding was done"),
         (TaskState::Done, TaskKind::Scrub) => Some("a scrub was done"),
         (TaskState::Done, TaskKind::DeleteBucket) => Some("a bucket was deleted with its objects"),
         _ => None,

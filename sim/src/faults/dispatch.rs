@@ -83,6 +83,7 @@ fn perform(fault: &Fault<'_>) -> Outcome {
         | FaultClass::Rotation
         | FaultClass::Portal
         | FaultClass::Prove
+        | FaultClass::Recode
         | FaultClass::Reports => Outcome::Nobody,
         FaultClass::AllClocksJump => clocks::jump_all(fault),
         FaultClass::MetaRestore => restores::restore(fault),

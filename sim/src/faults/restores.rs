@@ -65,6 +65,7 @@ fn has_state(meta: &MetaHost) -> bool {
 
 /// Makes a full backup, and returns its file.
 pub(crate) async fn back_up(cluster: &Cluster, draws: &Stream) -> Bytes {
+    cluster.faults.keeps_backup.store(true, std::sync::atomic::Ordering::Relaxed);
     loop {
         match try_to_back_up(cluster, draws).await {
             Ok(file) => return file,

@@ -98,6 +98,8 @@ impl State {
             Change::NeedsGrants(is_on) => return !is_on && safeguards.needs_grants,
             Change::EraseTenant(_) | Change::UndoErasure(_) => return true,
             Change::RetireSealingKeys(_) if self.retirement_meets_a_lock() => return true,
+            Change::Recode(order) if order.may_weaken => return true,
+            Change::Recode(order) => order.keep_ms < 7 * DAY_MS,
             Change::NeedsTwoPersons(is_on) => !is_on,
             Change::Follow(follow) => !follow.if_empty,
             Change::GraceMs(ms) => *ms < safeguards.grace_ms,
@@ -212,6 +214,11 @@ impl Step<'_> {
             Change::SetLock(set) => self.set_lock(&set),
             Change::AddAccessKey(key) => self.add_key(key),
             Change::Restore(restore) => self.begin_restore(restore),
+            // A recoding is about groups, and changes nothing that tenants see.
+            Change::Recode(_) => {
+                self.notes.is_free = true;
+                self.decide()
+            }
             setting => {
                 self.check_setting(&setting);
                 self.decide()?;

@@ -101,7 +101,8 @@ impl Step<'_> {
             self.refuse_if(has_changed, PreconditionFailed, "the source has changed");
         }
         self.check_condition(bucket.id, &copy.key, &copy.precondition);
-        if from.profile != bucket.profile && *self.outcome == Outcome::CopyObject(Default::default()) {
+        let may_differ = from.profile != bucket.profile || from.former_profile != 0;
+        if may_differ && *self.outcome == Outcome::CopyObject(Default::default()) {
             return Ok(());
         }
         self.check_quota(

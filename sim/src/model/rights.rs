@@ -21,11 +21,11 @@ const ENCRYPTS: &str = "get-tenant-keys add-tenant-key";
 const ONLY_NODES: &str =
     "register-node heartbeat get-node-map take-work report-work confirm-drops doubt-shard";
 const ONLY_SERVERS: &str = "witness witness-disks raft-vote raft-append raft-snapshot raft-hand-over raft-join raft-offer \
-    raft-file raft-try raft-read-index";
+    raft-file raft-try raft-read-index recode-extents";
 const ONLY_DAEMONS: &str = "note-calls";
-const REPAIRS: &str = "read-shard list-shards node-info get-placement list-group-extents";
+const REPAIRS: &str = "write-shard read-shard list-shards node-info get-placement list-group-extents";
 /// Backups, drills and monitoring use the certificate of a metadata server.
-const UPKEEP: &str = "begin-backup read-backup note-backup get-object read-shard list-shards node-info list-tenants get-status";
+const UPKEEP: &str = "begin-backup read-backup note-backup note-kept-backups get-object read-shard list-shards node-info list-tenants get-status";
 /// Another site reads all rows and bytes.
 const READS: &str = "list-collections list-rows locate-rows get-object read-shard get-vault list-points";
 const ONLY_READERS: &str = "read-changes note-vault";
@@ -190,6 +190,7 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         A::SetProfile(_) | A::DeleteProfile(_) | A::SetBucketProfile(_) => 4,
         A::StartMaintenance(_) | A::EndMaintenance(_) | A::ExpireMaintenance(_) => 4,
         A::SetNodeLimits(_) | A::NoteDisk(_) => 4,
+        A::SwapExtents(_) | A::ReleaseExtents(_) | A::NoteKeptBackups(_) => 4,
         A::CommitObject(put) if put.s3.is_none() && put.part.is_none() => 1,
         A::DeleteObject(delete) if delete.version == 0 && !delete.bypass => 1,
         A::CreateBucket(create) if !create.with_lock && !create.must_be_new => 1,
@@ -208,6 +209,7 @@ pub(super) fn level_of_change(change: &Change) -> u32 {
         Change::RevokeHolder(_) | Change::SetTimeBackMs(_) => 3,
         Change::Follow(_) | Change::TakeOver(_) | Change::AcceptChanges(_) | Change::ForgetVault(_) => 3,
         Change::RetireSealingKeys(_) | Change::EraseTenant(_) | Change::UndoErasure(_) => 3,
+        Change::Recode(_) => 4,
         _ => 2,
     }
 }

@@ -158,6 +158,7 @@ impl Step<'_> {
             Action::CreateBucket(create) => self.create_bucket(create),
             Action::SetBucket(set) => self.set_bucket(set),
             Action::SetBucketLock(set) => self.set_bucket_lock(set),
+            Action::SetBucketProfile(set) => self.set_profile(set),
             Action::DeleteBucket(delete) => self.delete_bucket(delete),
             Action::BeginTask(begin) if begin.kind().is_deletion() => self.begin_deletion(begin),
             Action::Clear(clear) => self.continue_deletion(clear.task),
@@ -200,6 +201,19 @@ impl Step<'_> {
                 Ok(())
             }
         }
+    }
+
+    /// Running puts may use the former profile for two more hours.
+    fn set_profile(&mut self, set: &wire::SetBucketProfile) -> Ruled {
+        self.notes.is_free = true;
+        self.decide()?;
+        let id = self.need(self.state.bucket(&set.tenant, &set.bucket).map(|row| row.id), NoSuchBucket)?;
+        let profile = self.need(self.before.map().profile_named(&set.profile), NoSuchProfile)?.id().0;
+        if let Some(row) = self.state.buckets.get_mut(&id).filter(|row| row.profile != profile) {
+            row.former_profile = std::mem::replace(&mut row.profile, profile);
+            row.former_profile_until_ms = self.state.now_ms + 2 * HOUR_MS;
+        }
+        Ok(())
     }
 
     /// From level 4 on, each bucket with object lock has versioning.

@@ -1,6 +1,6 @@
 //! The planted bugs, each with its recipe. Bugs with the same recipe share their control, the run without a bug.
 
-use super::{DisabledGuard, Mechanism, Plant, attack, hardware, log, tasks, vault, wire};
+use super::{DisabledGuard, Mechanism, Plant, attack, hardware, log, recode, tasks, vault, wire};
 
 /// Clients work without any fault.
 const PLAIN: &str = "small,storm-only";
@@ -34,6 +34,8 @@ const RESTORES: &str = "small,ransomware,order=restore,grace-s=604800";
 const WRONG_CLOCKS: &str = "small,ransomware,all-clocks-jump=1000,transfer-leader=1000,grace-s=100000,order=thaw,intruder-ms=2000,storm-s=45";
 /// A vault copies a site, takes over, and fails back.
 const VAULT: &str = "small,vault";
+/// Clients replace objects while operators recode them, and make a backup.
+const RECODING: &str = "small,recode,salvage,keys=60,grace-s=0,storm-s=12,healing-s=90";
 
 /// All planted bugs.
 pub const ALL: &[Plant] = &[
@@ -493,6 +495,24 @@ pub const ALL: &[Plant] = &[
         "a metadata server does not store the leap of the versions at a take-over",
         Mechanism::Hardware(vault::version_base_forgotten),
         VAULT,
+    ),
+    plant(
+        "forwarding-outlives-purge",
+        "the purge of a recoded extent leaves its forwarding row",
+        Mechanism::Hardware(recode::forwarding_outlives_purge),
+        RECODING,
+    ),
+    plant(
+        "kept-backups-ignored",
+        "a recoding releases old extents that a kept backup names",
+        Mechanism::Request(recode::kept_backups_ignored),
+        RECODING,
+    ),
+    plant(
+        "swaps-unverified",
+        "followers do not verify the signatures of nodes under a swap of extents",
+        Mechanism::Guard(DisabledGuard::SwapsUnverified),
+        "small,lying-meta,recode,lie=forged-swaps,healing-s=60",
     ),
 ];
 

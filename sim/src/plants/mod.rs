@@ -8,6 +8,7 @@ mod attack;
 mod catalog;
 mod hardware;
 mod log;
+mod recode;
 mod tasks;
 mod vault;
 mod wire;
@@ -68,6 +69,7 @@ pub(crate) enum DisabledGuard {
     ComplianceYields,
     ApprovalsUnverified,
     PurgeUnproven,
+    SwapsUnverified,
     FormerMemberCounts,
 }
 

@@ -17,6 +17,7 @@ mod attack;
 mod byzantine;
 mod incident;
 mod options;
+mod recode;
 pub mod rehearsal;
 mod salvage;
 pub mod speed;
@@ -187,6 +188,7 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
         load::portal::during_faults(cluster),
         proofs::during_faults(cluster),
         reports::during_faults(cluster),
+        recode::during_faults(cluster),
         gateway::rotation::during_faults(cluster),
         OptionFuture::from(plan.has(FaultClass::Salvage).then(|| salvage::back_up(cluster))),
     );
@@ -219,6 +221,7 @@ async fn found(
     checkers::settings(cluster).await;
     cluster.found().await?;
     checkers::check_spread(cluster);
+    recode::found(cluster).await?;
     if plan.purges_early && oracle::latest(cluster).is_some_and(|latest| latest.machine.has_ledgers()) {
         cluster.admin().await?.request_change(Change::OnFullDisks(OnFullDisks::PurgeEarly.into())).await?;
     }
@@ -266,6 +269,7 @@ async fn heal_and_audit(
     late::send_invalid_messages(cluster).await;
     faults::leap(cluster);
     guests.leave().await;
+    recode::end(cluster).await;
     checkers::stops(cluster).await;
     cluster.world.event(None, "phase", &[4], || "healing".to_owned());
     checkers::healing(cluster, cluster.plan.focus.healing_limit.unwrap_or(HEALING_LIMIT)).await;

@@ -41,6 +41,8 @@ pub const PROFILE: &str = "coded";
 pub(crate) const OUT_SHARE_MAX_PERCENT: u8 = 50;
 /// How often leaders search for expired objects.
 const EXPIRY_EVERY: Duration = Duration::from_secs(2);
+/// The shards that a recoding has written stay at least this long.
+const RECODING_LEASE: Duration = Duration::from_secs(24);
 /// Port of metadata servers.
 const META_PORT: u16 = 7000;
 /// Port of storage nodes.
@@ -311,6 +313,14 @@ impl Cluster {
         options.raft.entries_kept = tunables.snapshot_every;
         options.first_grace = tunables.grace;
         options.restore_step_versions = tunables.restore_step_versions;
+        match tunables.scale {
+            Some(scale) => options.recoding.bytes_max /= scale,
+            None => {
+                options.recoding.lease = RECODING_LEASE;
+                options.recoding.extents_max = options.recoding.extents_max.min(tunables.page_max);
+                options.recoding.stripes_max = tunables.run_shards as u64;
+            }
+        }
         options.expiry_every = EXPIRY_EVERY;
         options.follower_reads = tunables.follower_reads;
         options.page_bytes = tunables.page_bytes;
@@ -522,7 +532,8 @@ impl Cluster {
         Err("the nodes did not register within a minute, though nothing is wrong with them".to_owned())
     }
 
-    fn profile(&self) -> wire::CreateProfile {
+    /// The command that creates the profile of the plan.
+    pub fn profile(&self) -> wire::CreateProfile {
         let plan = &self.plan.profile;
         let domain = match plan.domain {
             "site" => FailureDomain::Site,

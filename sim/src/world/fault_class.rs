@@ -175,6 +175,8 @@ classes! {
     Prove = "prove",
     /// An operator asks for the status, the health, and the effects of further failures.
     Reports = "reports",
+    /// An operator gives a bucket or a whole profile another erasure code.
+    Recode = "recode",
 }
 
 impl FaultClass {
@@ -229,6 +231,7 @@ impl FaultClass {
                     | ClockJump
                     | ClockDrift
                     | KvSlow
+                    | Recode
             ),
             AllClocksJump | MetaRestore => other.only_interrupts() || other.rewinds() || other == Ransomware,
             // The model of a vault compares the times in its reports with the clocks of the servers.
@@ -244,7 +247,7 @@ impl FaultClass {
         use FaultClass::*;
         let covers = |one, other| match one {
             Vault | Reports => true,
-            Prove | Salvage => !matches!(other, Guests | Portal),
+            Prove | Salvage | Recode => !matches!(other, Guests | Portal),
             Ransomware => matches!(other, Clients | Gateway | Import),
             // Its members restore the tenant after an attack.
             Portal => has(Ransomware) && matches!(other, Ransomware | Clients | Gateway | Import),

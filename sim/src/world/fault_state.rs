@@ -28,6 +28,10 @@ pub struct FaultState {
     pub(crate) beyond: Mutex<BTreeSet<ExtentId>>,
     /// Number of operators with an incomplete operation.
     pub(crate) operators: AtomicU64,
+    /// Operators have begun a backup that they keep for the rest of the run.
+    pub(crate) keeps_backup: AtomicBool,
+    /// No backup that operators keep is from before this entry of the log.
+    pub(crate) oldest_backup: AtomicU64,
     /// Unanswered commands of operators.
     pub(crate) orders: AtomicU64,
     /// The connection of the operators.

@@ -47,6 +47,7 @@ pub(crate) enum Lie {
     ForgedClocks,
     ForgedApprovals,
     ForgedFullness,
+    ForgedSwaps,
     RemovedMembers,
     Snapshot,
 }

@@ -567,7 +567,7 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
             FaultClass::Gateway | FaultClass::Prove => 500_000,
             FaultClass::Rotation if faults.contains_key(&FaultClass::Vault) => 700_000,
             FaultClass::Rotation | FaultClass::BreakSnapshots | FaultClass::StrikeMove => 400_000,
-            FaultClass::Salvage | FaultClass::Import | FaultClass::Portal => 300_000,
+            FaultClass::Salvage | FaultClass::Import | FaultClass::Portal | FaultClass::Recode => 300_000,
             FaultClass::Guests | FaultClass::Reports => 800_000,
             FaultClass::Clients => 1_000_000,
             _ => share,

@@ -13,6 +13,7 @@ mod planning;
 mod portal;
 mod proofs;
 mod public;
+mod recoding;
 mod recovery_points;
 mod repairs;
 mod requests;

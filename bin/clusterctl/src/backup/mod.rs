@@ -160,6 +160,24 @@ async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
             .with_context(|| format!("the backup is stored, but {old} cannot be removed"))?;
         removed += 1;
     }
+    let oldest_index =
+        names.get(Name::unneeded(&names, arguments.keep).len()).map_or(0, |oldest| oldest.index);
+    let place = if arguments.in_cluster {
+        format!("bucket {}/{}", session.tenant().await?.name(), arguments.to.display())
+    } else {
+        format!("{} of {}", arguments.to.canonicalize()?.display(), session.identity()?)
+    };
+    // Older servers do not know the call.
+    if head
+        .totals
+        .as_ref()
+        .is_some_and(|totals| proto::Level::from_wire(totals.level) >= proto::Level::RECODING)
+    {
+        let noted = cluster.admin().note_kept_backups(wire::NoteKeptBackups { place, oldest_index }).await;
+        noted.context(
+            "the backup is stored, but the cluster has not recorded how far the backups reach back",
+        )?;
+    }
     let (objects, is_full) = (head.totals.unwrap_or_default().objects, head.after_index == 0);
     let json = json!({
         "name": name.to_string(), "full": is_full, "index": head.index, "time_ms": head.time_ms, "objects": objects,

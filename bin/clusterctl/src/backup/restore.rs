@@ -200,7 +200,8 @@ impl Server {
         let json = json!({
             "cluster_id": hex(&totals.cluster_id), "time_ms": time_ms, "objects": totals.objects, "members": listed,
             "extents_lost": losses.extents, "bytes_lost": losses.bytes, "map_changed": losses.has_map_changed,
-            "silent_nodes": losses.silent_nodes, "groups_unknown": losses.groups_unknown, "done": !self.dry_run,
+            "silent_nodes": losses.silent_nodes, "groups_unknown": losses.groups_unknown, "extents_recoded": losses.recoded,
+            "done": !self.dry_run,
             "discarded": discarded.as_ref().map(discarded::json), "removals": removals.json(),
             "public_buckets": Vec::from_iter(public.iter().map(|(tenant, bucket)| {
                 json!({ "tenant": tenant, "bucket": bucket.name, "public": crate::public::to_json(bucket) })
@@ -232,6 +233,13 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
             ),
         },
     ];
+    if losses.recoded > 0 {
+        lines.push(format!(
+            "recoded  {} since. The old shards are still there if `meta backup` has kept this backup. If it is an older copy, see \
+             \"Backups\" in docs/recode.md first",
+            count(losses.recoded, "extent")
+        ));
+    }
     if losses.has_map_changed {
         lines.push(
             "         the cluster map has changed since: newer groups may have more, and the scrub repairs slots that have moved"

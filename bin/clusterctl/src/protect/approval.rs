@@ -46,8 +46,8 @@ pub(crate) struct Request {
     signed: SignedChange,
     change: Change,
     expires: Timestamp,
-    /// The task of a deletion or a restore that has begun.
-    task: Option<Task>,
+    /// The task of a deletion, a restore or a recoding that has begun.
+    pub(crate) task: Option<Task>,
     /// The command that continues an erasure that has begun.
     erasure: String,
 }
@@ -80,6 +80,12 @@ impl Request {
                 request.task = tasks.filter(|task| task.restore == begin.restore).max_by_key(|task| task.id);
             }
             _ => {}
+        }
+        if let Change::Recode(order) = &request.change
+            && request.signed.is_done()
+        {
+            let tasks = admin.tasks().await.map(|listed| listed.tasks).unwrap_or_default().into_iter();
+            request.task = tasks.filter(|task| task.recode() == Some(order)).max_by_key(|task| task.id);
         }
         if let Change::EraseTenant(erase) = &request.change
             && request.signed.is_done()
@@ -147,6 +153,7 @@ impl Request {
                     format!("the deletion has begun: {show}")
                 }
                 Change::Restore(_) => format!("the restore has begun: {show}"),
+                Change::Recode(_) => format!("the recoding has begun: {show}"),
                 Change::TakeOver(_) => {
                     "the take-over has begun; start the gateways when it has ended: clusterctl vault status"
                         .to_owned()

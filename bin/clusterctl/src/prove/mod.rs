@@ -18,6 +18,8 @@ use crate::offline::new_file::{Finished, NewFile, parent};
 use crate::task::{Rate, say};
 use crate::{EXIT_NOT_WHOLE, EXIT_UNREADABLE, Session, output, progress};
 
+/// The stripes that a proof usually reads.
+const SAMPLE: u64 = 5000;
 /// The interval between two lines of progress if there is no terminal.
 const LINE_PAUSE: Duration = Duration::from_secs(60);
 
@@ -35,7 +37,7 @@ pub(crate) struct Arguments {
     #[arg(long, conflicts_with = "sample")]
     all: bool,
     /// Read about this many stripes, chosen at random.
-    #[arg(long, value_name = "STRIPES", default_value_t = 5000)]
+    #[arg(long, value_name = "STRIPES", default_value_t = SAMPLE)]
     sample: u64,
     /// The rate at which all disks together may read, for example 200MB/s. Default: no limit.
     #[arg(long, value_name = "RATE")]
@@ -43,6 +45,9 @@ pub(crate) struct Arguments {
     /// Write the signed report to this new file.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
+    /// Also record in the report that this task of `clusterctl recode` is done.
+    #[arg(long, value_name = "TASK")]
+    recoding: Option<u32>,
     /// Name the objects of at most this many extents, the unreadable ones first. Further extents are counted.
     #[arg(long, value_name = "COUNT", default_value_t = Options::default().findings_max)]
     max_findings: usize,
@@ -66,7 +71,7 @@ enum Command {
 ///
 /// When there is no result, or the report is not genuine.
 pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let Arguments { command, all, sample, limit, report, max_findings } = arguments;
+    let Arguments { command, all, sample, limit, report, recoding, max_findings } = arguments;
     if let Some(Command::Verify { file, ca }) = command {
         return verify(session, &file, ca).with_context(|| format!("cannot verify {}", file.display()));
     }
@@ -79,15 +84,39 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
     // This explains a cluster that does not answer, as for every other command.
     session.connect().await?;
     let (sample, bytes_per_s) = ((!all).then_some(sample), limit.map_or(0, |limit| limit.0));
+    let options = Options { sample, bytes_per_s, recoding, findings_max: max_findings, ..Options::default() };
+    let signed = make(session, options).await?;
+    Ok(conclude(session, &signed, report.as_deref(), &json!(signed)))
+}
+
+/// Makes the proof at the end of a recoding, and prints it as the field `proof` of `result`.
+pub(crate) async fn after_recoding(
+    session: &Session,
+    task: u32,
+    report: Option<&Path>,
+    mut result: serde_json::Value,
+) -> anyhow::Result<ExitCode> {
     let signed =
-        make(session, Options { sample, bytes_per_s, findings_max: max_findings, ..Options::default() })
-            .await?;
-    let is_saved = save(&signed, report.as_deref());
-    session.format.print(&json!(signed), || text::of(&signed.report));
-    Ok(match signed.report.verdict {
+        make(session, Options { sample: Some(SAMPLE), recoding: Some(task), ..Options::default() }).await;
+    let signed = signed
+        .with_context(|| format!("task {task} is done; for its proof: clusterctl prove --recoding {task}"))?;
+    result["proof"] = json!(signed);
+    Ok(conclude(session, &signed, report, &result))
+}
+
+/// Saves and prints a new report.
+fn conclude(
+    session: &Session,
+    signed: &SignedReport,
+    path: Option<&Path>,
+    value: &serde_json::Value,
+) -> ExitCode {
+    let is_saved = save(signed, path);
+    session.format.print(value, || text::of(&signed.report));
+    match signed.report.verdict {
         Verdict::Passed if !is_saved => ExitCode::FAILURE,
         verdict => exit_status(verdict),
-    })
+    }
 }
 
 fn exit_status(verdict: Verdict) -> ExitCode {
@@ -126,7 +155,7 @@ async fn make(session: &Session, options: Options) -> anyhow::Result<SignedRepor
 }
 
 /// Refuses an unusable path before hours of work.
-fn check_new(path: &Path) -> anyhow::Result<()> {
+pub(crate) fn check_new(path: &Path) -> anyhow::Result<()> {
     ensure!(
         path.symlink_metadata().is_err(),
         "{} exists: give --report the name of a new file",

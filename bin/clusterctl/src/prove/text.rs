@@ -38,6 +38,13 @@ pub(super) fn of(report: &Report) -> String {
             .map(|(number, noun)| count(number.into(), noun));
         lines.push(("tolerates", format!("the loss of {disks}, {nodes} or {racks}")));
     }
+    if let Some(done) = &report.recoding {
+        let (extents, ended) = (count(done.extents, "extent"), Timestamp::from_millis(done.ended_ms));
+        lines.push(("task", format!("{}: {}", done.task, printable(&done.order))));
+        lines.push(("recoded", format!("{extents}, {}, until {ended}", size(done.bytes))));
+        lines
+            .extend((!done.remark.is_empty()).then(|| ("not recoded", printable(&done.remark).into_owned())));
+    }
     lines.push(("verdict", verdict(report)));
     if report.findings.iter().flat_map(|finding| &finding.faults).any(|fault| fault.kind == Fault::Wrong) {
         lines.push(("next", "clusterctl scrub start --deep".to_owned()));
@@ -97,6 +104,7 @@ fn owner(Owner { tenant, bucket, key, kind, number }: &Owner) -> String {
         OwnerKind::Deleted => "deleted version",
         OwnerKind::Copied => "copy of version",
         OwnerKind::Part => "uploaded part",
+        OwnerKind::Recoded => "old shards, kept for backups, of version or part",
     };
     format!("{tenant}/{bucket}/{key} ({kind} {number})")
 }

@@ -1,4 +1,4 @@
-//! Tasks of the cluster: drains, replacements, rebalances, scrubs.
+//! Tasks of the cluster: drains, replacements, rebalances, scrubs, recodings.
 //!
 //! A command shows its plan, asks, begins the task, and watches it. The cluster does the work and stores the progress. If the
 //! command is killed, the operator runs it again: it finds its task and continues to watch it.
@@ -6,6 +6,7 @@
 mod begin;
 mod list;
 mod progress;
+pub(crate) mod recode;
 mod replace;
 mod watch;
 
@@ -161,13 +162,20 @@ fn what(task: &wire::Task) -> String {
         TaskKind::Restore => {
             format!("restore of {}", task.restore.as_ref().map(restore::subject).unwrap_or_default())
         }
+        TaskKind::Recode => {
+            format!("recoding of {}", task.recode().map(wire::Recode::subject).unwrap_or_default())
+        }
         TaskKind::Unspecified => "unknown".to_owned(),
     }
 }
 
 /// The unit in which tasks of this kind count their progress.
 fn unit(kind: TaskKind) -> &'static str {
-    if kind.is_deletion() || kind == TaskKind::Restore { "version" } else { "slot" }
+    match kind {
+        TaskKind::DeleteBucket | TaskKind::DeleteTenant | TaskKind::Restore => "version",
+        TaskKind::Recode => "extent",
+        _ => "slot",
+    }
 }
 
 /// `4, drain of node 3: 12 of 80 slots, …`.
@@ -186,6 +194,7 @@ fn kind_name(kind: TaskKind) -> &'static str {
         TaskKind::DeleteBucket => "delete-bucket",
         TaskKind::DeleteTenant => "delete-tenant",
         TaskKind::Restore => "restore",
+        TaskKind::Recode => "recode",
         TaskKind::Unspecified => "unknown",
     }
 }
@@ -206,7 +215,7 @@ pub(crate) fn to_json(task: &wire::Task, pace: Option<&wire::TaskPace>) -> Value
         "slots_total": task.slots_total, "slots_done": task.slots_done,
         "bytes_total": task.bytes_total, "bytes_done": task.bytes_done, "bytes_per_s": pace.map(|pace| pace.bytes_per_s),
         "stuck": pace.map(|pace| &pace.stuck).filter(|stuck| !stuck.is_empty()),
-        "restore": restore::result_json(task),
+        "restore": restore::result_json(task), "recode": recode::to_json(task),
     })
 }
 

@@ -8,21 +8,22 @@ use crate::output::{count, duration, size};
 
 /// `12 of 80 slots, 1.5 GiB of 10 GiB, 64 MiB/s, 2 min 16 s left`.
 pub(super) fn progress(task: &wire::Task, pace: Option<&wire::TaskPace>) -> String {
-    let mut text = format!(
-        "{} of {} {}s, {} of {}",
-        task.slots_done,
-        task.slots_total,
-        unit(task.kind()),
-        size(task.bytes_done),
-        size(task.bytes_total)
-    );
+    let bytes = format!("{} of {}", size(task.bytes_done), size(task.bytes_total));
+    let mut text = match &task.recoding {
+        Some(recoding) if task.is_active() => {
+            format!("{bytes}, {} still with old shards, too", size(recoding.kept_bytes))
+        }
+        Some(_) => format!("{}, {bytes}", count(task.slots_done, "extent")),
+        None => format!("{} of {} {}s, {bytes}", task.slots_done, task.slots_total, unit(task.kind())),
+    };
     if let Some(found) = task.scrub.as_ref().filter(|scrub| scrub.damaged > 0) {
         text += &format!(", {} found damaged", count(found.damaged, "extent"));
     }
     match (task.state(), pace) {
         (TaskState::Paused, _) => text += &format!(", paused: clusterctl task resume {}", task.id),
         (TaskState::Running, Some(pace)) if !pace.stuck.is_empty() => {
-            text += &format!(", blocked: {}", pace.stuck);
+            text +=
+                &format!(", {}: {}", if task.recoding.is_some() { "waiting" } else { "blocked" }, pace.stuck);
         }
         (TaskState::Running, Some(pace)) => {
             text += &format!(", {}/s", size(pace.bytes_per_s));

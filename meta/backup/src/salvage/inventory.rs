@@ -59,15 +59,16 @@ impl Inventory {
     /// Adds a shard of the disk with this index.
     pub fn add(&mut self, disk: usize, found: &FoundShard) {
         let (name, tag) = (found.name, found.tenant_tag);
-        let hint = (!found.hint.is_empty()).then(|| self.number(tag, &found.hint));
+        // The fields about single stripes are not needed. With them, memory would hold one hint for each stripe.
+        let hint = Some(without_digests(&found.hint)).filter(|hint| !hint.is_empty());
+        let hint = hint.map(|hint| self.number(tag, hint));
         let shard = Shard { slot: name.slot, disk, shard_bytes: found.shard_bytes, hint };
         let stripe = StripeName { group: name.group, extent: name.extent, stripe: name.stripe, tag };
         self.stripes.entry(stripe).or_default().push(shard);
     }
 
-    fn number(&mut self, tag: TenantTag, hint: &Bytes) -> usize {
-        // The fields about single stripes are not needed. With them, memory would hold one hint for each stripe.
-        let key = (tag, without_digests(hint));
+    fn number(&mut self, tag: TenantTag, hint: Bytes) -> usize {
+        let key = (tag, hint);
         if let Some(number) = self.numbers.get(&key) {
             return *number;
         }

@@ -8,7 +8,6 @@ use std::future::ready;
 
 use bytes::Bytes;
 use client::{Bucket, Precondition, PutError, PutOptions, Source, SourceError};
-use codec::Codec;
 use env::Env;
 use proto::prost::Message;
 use proto::text::with_causes;
@@ -140,14 +139,14 @@ fn completed(encryption: Option<Encryption>, parts: &StoredParts) -> S3Facts {
 /// The bytes of the stripes of one put. One stripe is in memory at a time.
 struct Stripes<'a, D> {
     disks: &'a D,
-    codec: Option<Codec>,
+    codecs: read::Codecs,
     waiting: std::slice::Iter<'a, Part>,
     ready: VecDeque<Bytes>,
 }
 
 impl<'a, D> Stripes<'a, D> {
     fn new(disks: &'a D, stripes: &'a [Part]) -> Self {
-        Self { disks, codec: None, waiting: stripes.iter(), ready: VecDeque::new() }
+        Self { disks, codecs: read::Codecs::default(), waiting: stripes.iter(), ready: VecDeque::new() }
     }
 }
 
@@ -156,8 +155,7 @@ impl<D: Disks> Source for Stripes<'_, D> {
         if self.ready.is_empty()
             && let Some(stripe) = self.waiting.next()
         {
-            let codec = self.codec.get_or_insert_with(|| Codec::new(stripe.geometry));
-            self.ready = read::part(self.disks, codec, stripe).await.map_err(SourceError::new)?.into();
+            self.ready = read::part(self.disks, &self.codecs, stripe).await.map_err(SourceError::new)?.into();
         }
         self.ready.read(max).await
     }

@@ -1,7 +1,8 @@
 //! Reads the bytes of one stripe from any `k` readable shards.
 
 use bytes::Bytes;
-use codec::{Codec, SlotMask};
+use codec::{Codec, Geometry, SlotMask};
+use env::Lock;
 use futures_util::future::join_all;
 use proto::{ShardName, SlotIndex};
 
@@ -13,16 +14,32 @@ pub trait Disks: Sync {
     fn read(&self, disk: usize, shard: ShardName) -> impl Future<Output = Result<Bytes, String>> + Send;
 }
 
+/// The codecs of the stripes so far.
+#[derive(Default)]
+pub struct Codecs(Lock<Vec<Codec>>);
+
+impl Codecs {
+    fn of(&self, geometry: Geometry) -> Codec {
+        let mut known = self.0.lock();
+        known.iter().find(|codec| codec.geometry() == geometry).cloned().unwrap_or_else(|| {
+            let codec = Codec::new(geometry);
+            known.push(codec.clone());
+            codec
+        })
+    }
+}
+
 /// Reads a part of an object. Unreadable data shards are reconstructed. The pieces are in order.
 ///
 /// # Errors
 ///
 /// The errors of the shards, if too few of them can be read.
-pub async fn part(disks: &impl Disks, codec: &Codec, part: &Part) -> Result<Vec<Bytes>, String> {
+pub async fn part(disks: &impl Disks, codecs: &Codecs, part: &Part) -> Result<Vec<Bytes>, String> {
     let mut problem = "no shard was found".to_owned();
     for copy in &part.copies {
-        match stripe(disks, codec, copy).await {
-            Ok(shards) => return Ok(cut(shards, part.bytes as usize)),
+        let skipped = usize::try_from(part.in_put - copy.offset).unwrap_or(usize::MAX);
+        match stripe(disks, &codecs.of(copy.geometry), copy).await {
+            Ok(shards) => return Ok(cut(shards, skipped, part.bytes as usize)),
             Err(error) => problem = error,
         }
     }
@@ -86,10 +103,11 @@ async fn read(
     (slot, disks.read(disk, name).await)
 }
 
-/// The first `bytes` bytes of the data shards.
-fn cut(shards: Vec<Bytes>, bytes: usize) -> Vec<Bytes> {
+/// The `bytes` bytes of the data shards that follow the `skipped` ones.
+fn cut(shards: Vec<Bytes>, mut skipped: usize, bytes: usize) -> Vec<Bytes> {
     let mut left = bytes;
     let take = |mut shard: Bytes| {
+        skipped -= shard.split_to(skipped.min(shard.len())).len();
         shard.truncate(left);
         left -= shard.len();
         shard
@@ -106,7 +124,8 @@ mod tests {
     fn stripes_are_cut_at_their_end() {
         let shards = || vec![Bytes::from("abc"), Bytes::from("def"), Bytes::from("ghi")];
         for (bytes, expected) in [(9, "abcdefghi"), (7, "abcdefg"), (6, "abcdef"), (1, "a")] {
-            assert_eq!(cut(shards(), bytes).concat(), expected.as_bytes());
+            assert_eq!(cut(shards(), 0, bytes).concat(), expected.as_bytes());
         }
+        assert_eq!(cut(shards(), 4, 3).concat(), b"efg");
     }
 }

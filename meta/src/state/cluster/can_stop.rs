@@ -96,7 +96,9 @@ pub fn obstacles(
 /// While slots move, their places in a moment are not known.
 fn about_to_move(state: &MetaState) -> Option<String> {
     let moves = |task: &&wire::Task| {
-        task.state() == TaskState::Running && task.kind() != TaskKind::Scrub && !task.kind().is_deletion()
+        task.state() == TaskState::Running
+            && !matches!(task.kind(), TaskKind::Scrub | TaskKind::Recode)
+            && !task.kind().is_deletion()
     };
     if let Some(task) = state.tasks().active().find(moves) {
         let (what, id) = (tasks::describe(task), task.id);

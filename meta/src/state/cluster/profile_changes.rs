@@ -10,6 +10,8 @@ use wire::outcome::Outcome;
 use crate::state::cluster::profiles::no_place;
 use crate::state::db::tables as t;
 use crate::state::error::{Result, broken, invalid, refuse};
+use crate::state::recode::Source;
+use crate::state::tasks::describe;
 use crate::state::{MetaState, Tx};
 
 /// A put may begin with a grant from before a change of profile, and may then take as long as a grant lasts.
@@ -85,6 +87,14 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
+    /// Whether the bucket can get this profile now. It can have only one former profile at a time.
+    pub(crate) fn may_switch(&self, tenant: &str, bucket: &str, to: ProfileId) -> bool {
+        self.check_serving().is_ok()
+            && self
+                .bucket(tenant, bucket)
+                .is_ok_and(|row| self.profiles_of(row).former.is_none_or(|former| former == to))
+    }
+
     pub(crate) fn set_bucket_profile(
         &mut self,
         tx: &mut Tx<'_>,
@@ -95,6 +105,13 @@ impl MetaState {
         let WriteProfiles { current, former } = self.profiles_of(bucket);
         if profile == current {
             return Ok(Outcome::Done(true));
+        }
+        if let Some((task, _)) =
+            self.conversions().find(|(_, conversion)| conversion.empties(bucket, profile))
+        {
+            let sentence =
+                format!("{} would undo this change: wait for its end, or cancel it", describe(task));
+            return Err(refuse(ErrorCode::WrongBucketState, sentence));
         }
         if let Some(former) = former.filter(|former| *former != profile) {
             let sentence = format!(
@@ -141,6 +158,11 @@ impl MetaState {
 
     /// Who may still write with a profile, and what to do about it.
     fn user_of(&self, id: ProfileId) -> Option<String> {
+        if let Some((task, _)) =
+            self.conversions().find(|(_, it)| it.to == id || it.source == Source::Profile(id))
+        {
+            return Some(format!("{} has not ended", describe(task)));
+        }
         if self.profile_of_copies() == Some(id) {
             return Some("this vault stores its copies with it".to_owned());
         }
@@ -170,7 +192,7 @@ impl MetaState {
         let bytes = groups.iter().map(|group| self.group_bytes(group.id)).fold(0, u64::saturating_add);
         if bytes > 0 {
             return Some(format!(
-                "it holds {} of objects, uploads or deleted versions. Delete them or put them again, and wait for the purge",
+                "it holds {} of objects, uploads or deleted versions. Give them another profile with `clusterctl recode`, or delete them and wait for the purge",
                 ByteSize(bytes)
             ));
         }

@@ -167,7 +167,7 @@ impl MetaState {
         create(map, profile, count, GroupId(first)).map_err(|none| no_place(&none))
     }
 
-    pub(super) fn profile(&self, id: ProfileId) -> Result<&Profile> {
+    pub(crate) fn profile(&self, id: ProfileId) -> Result<&Profile> {
         let profile = self.map.profiles().get(&id);
         profile.ok_or_else(|| refuse(ErrorCode::NoSuchProfile, format!("there is no profile {id}")))
     }

@@ -5,4 +5,4 @@ pub(super) mod gaps;
 pub(super) mod pending;
 pub mod tables;
 pub(super) mod touched_rows;
-pub(super) mod tx;
+pub(crate) mod tx;

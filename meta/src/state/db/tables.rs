@@ -48,6 +48,8 @@
 //! arrivals    partition u16 | collection | id 32 B           ObjectRow with the bytes so far
 //! keys        partition u16 | 0, 1 | tenant name, or 2 | digest   Sealing, TenantKeys or SurvivingWraps
 //! portal      see `portal/rows.rs`
+//! recoded     partition u16 | group u32  | extent 16 B       ForwardingRow
+//! swaps       see `recode/rows.rs`
 //! ```
 //!
 //! A collection is `tenant name | 0 | bucket name | 0`.
@@ -145,9 +147,13 @@ pub const ARRIVALS: Table = "arrivals";
 pub const KEYS: Table = "keys";
 /// The members of tenants, their events and their usage.
 pub const PORTAL: Table = "portal";
+/// The extents that a recoding has replaced, with their successors.
+pub const RECODED: Table = "recoded";
+/// The signed batches of recodings, and the queue of their releases.
+pub const SWAPS: Table = "swaps";
 
 /// All tables of the state.
-pub const ALL: [Table; 41] = [
+pub const ALL: [Table; 43] = [
     TOTALS,
     NODES,
     DISKS,
@@ -189,6 +195,8 @@ pub const ALL: [Table; 41] = [
     ARRIVALS,
     KEYS,
     PORTAL,
+    RECODED,
+    SWAPS,
 ];
 
 /// The only partition for now.
@@ -224,7 +232,7 @@ pub fn object_key(bucket: BucketId, object: &[u8]) -> Bytes {
     key(&[&bucket.0.to_be_bytes(), object])
 }
 
-/// Key in `extents`, `incomplete` and `garbage`.
+/// Key in `extents`, `incomplete`, `garbage` and `recoded`.
 pub fn extent_key(group: GroupId, extent: ExtentId) -> Bytes {
     key(&[&group.0.to_be_bytes(), &extent.to_bytes()])
 }

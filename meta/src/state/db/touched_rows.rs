@@ -11,7 +11,7 @@ use env::{StorageError, Table};
 use crate::state::db::tables as t;
 
 /// Tables that the invariants are about, and that tenants change.
-pub(crate) const TABLES: [Table; 12] = [
+pub(crate) const TABLES: [Table; 13] = [
     t::BUCKETS,
     t::BUCKET_SETTINGS,
     t::OBJECTS,
@@ -24,6 +24,7 @@ pub(crate) const TABLES: [Table; 12] = [
     t::CONTENTS,
     t::EXTENTS,
     t::GARBAGE,
+    t::RECODED,
 ];
 
 /// The rows that a command has touched in the tables in `TABLES`. Rows of other tables are not tracked.

@@ -2,7 +2,7 @@
 //!
 //! | one side | the other side |
 //! | --- | --- |
-//! | extents that objects, parts and shared contents name | rows of extents |
+//! | extents that objects, parts, shared contents and forwarding rows name | rows of extents, and forwarding rows of released ones |
 //! | objects that have a shared content | the number that the content counts |
 //! | rows of objects, versions, parts, extents and garbage | counters of buckets and of the cluster |
 
@@ -15,6 +15,7 @@ use proto::{BucketId, ExtentId, GroupId, wire};
 use crate::state::db::tables as t;
 use crate::state::invariants::{Invariant, rows};
 use crate::state::objects::extent_id;
+use crate::state::recode::forwarding::old_of;
 use crate::state::{MetaState, Tx};
 
 /// The changes of a bucket's counters by its rows. They are negative when the bucket loses rows.
@@ -58,6 +59,7 @@ pub(super) fn check(state: &MetaState, before: &wire::Totals, tx: &Tx<'_>) -> Re
     books.enter_parts(tx)?;
     books.enter_uploads(tx)?;
     books.enter_contents(tx)?;
+    books.enter_forwardings(tx)?;
     books.enter_extents(state, tx)?;
     books.enter_garbage(state, tx)?;
     books.settle_owners()?;
@@ -134,6 +136,18 @@ impl Books {
             for (sign, row) in sides(before, after) {
                 self.own(&row.extents, sign)?;
                 *self.contents.entry(content.clone()).or_default() -= sign * i128::from(row.objects);
+            }
+            Ok(())
+        })
+    }
+
+    fn enter_forwardings(&mut self, tx: &Tx<'_>) -> Result<(), StorageError> {
+        tx.for_each_change(t::RECODED, |key, before: Option<wire::ForwardingRow>, after| {
+            for (sign, row) in sides(before, after) {
+                self.own(&row.new, sign)?;
+                if !row.keeps_old {
+                    self.own(&[old_of(key, &row)?], -sign)?;
+                }
             }
             Ok(())
         })

@@ -14,6 +14,7 @@ use crate::state::objects::contents::bytes_of;
 use crate::state::objects::extent_id;
 use crate::state::objects::uploads::PartCounts;
 use crate::state::protect::deleted::{deleted_row_bytes, row_bytes};
+use crate::state::recode::rows::{all_evidence, evidence_key, uses_key};
 use crate::state::repairs::lacks_versioning;
 use crate::state::{Invariant, MetaState, sites};
 
@@ -36,6 +37,7 @@ pub fn verify(state: &MetaState, kv: &dyn KvRead) -> Result<Vec<String>, Storage
     let counted = check.uploads(kv, &mut claims)?;
     check.objects(kv, &mut claims, contents, counted)?;
     check.locks();
+    check.forwardings(kv, &mut claims)?;
     check.extents(kv, claims)?;
     check.garbage(kv)?;
     for (table, gap) in state.gaps.ranges() {
@@ -51,6 +53,7 @@ pub fn verify(state: &MetaState, kv: &dyn KvRead) -> Result<Vec<String>, Storage
 type Claims = BTreeMap<(GroupId, ExtentId), Claim>;
 
 /// The row that an extent must have, by the object, part or content that names the extent.
+#[derive(Clone)]
 struct Claim {
     length: u64,
     /// `None` for an extent of a shared content, whose row names the object that had the content first.
@@ -121,6 +124,7 @@ impl Check<'_> {
         self.expect(|| "revocations".into(), &state.revoked, &loaded.revoked);
         self.expect(|| "tasks".into(), &state.tasks, &loaded.tasks);
         self.expect(|| "bytes by group".into(), &state.group_bytes, &loaded.group_bytes);
+        self.expect(|| "replaced bytes".into(), &state.replaced_bytes, &loaded.replaced_bytes);
         let maps = [state, loaded].map(|state| wire::Map::from(state.map()));
         self.expect(|| "map".into(), &maps[0], &maps[1]);
         let oldest = loaded.oldest_upload;
@@ -521,6 +525,51 @@ impl Check<'_> {
         self.expect_held(Invariant::ObjectSize, what, content.saturating_add(inline), row.size);
         // The parts of an upload are older than the object.
         self.claim(claims, row.extents, bucket.map(|bucket| (bucket, object)).as_ref(), row.version)
+    }
+
+    /// Passes the claims on recoded extents on to their successors.
+    fn forwardings(&mut self, kv: &dyn KvRead, claims: &mut Claims) -> Result<(), StorageError> {
+        let mut rows = Vec::new();
+        for_each_row(kv, t::RECODED, t::whole_table(), |key, value| {
+            rows.push((t::extent_of(&key)?, decode::<wire::ForwardingRow>(t::RECODED, value)?));
+            Ok(())
+        })?;
+        // In this order, each extent comes before its successors.
+        rows.sort_by_key(|((_, id), _)| (id.is_of_recoding(), *id));
+        let mut replaced = BTreeMap::<GroupId, u64>::new();
+        let mut uses = BTreeMap::<u64, u64>::new();
+        for (old, row) in rows {
+            *uses.entry(row.batch).or_default() += 1;
+            let claim = if row.keeps_old { claims.get(&old).cloned() } else { claims.remove(&old) };
+            let what = || format!("bytes that the owner of the recoded extent {old:?} names");
+            self.expect_held(
+                Invariant::ExtentOwner,
+                what,
+                claim.as_ref().map(|it| it.length),
+                Some(bytes_of(&row.new)),
+            );
+            let Some(claim) = claim else { continue };
+            if row.keeps_old {
+                *replaced.entry(old.0).or_default() += claim.length;
+            }
+            self.claim(claims, row.new, claim.owner.as_ref(), claim.version)?;
+        }
+        self.expect(
+            || "bytes of kept old extents".into(),
+            &self.state.replaced_bytes,
+            &replaced.into_iter().collect(),
+        );
+        for (batch, rows) in &uses {
+            let counted = kv.get(t::SWAPS, &uses_key(*batch))?;
+            self.expect(|| format!("forwarding rows of batch {batch}"), counted, Some(t::bytes_value(*rows)));
+        }
+        let mut evidence = Vec::new();
+        for_each_row(kv, t::SWAPS, all_evidence(), |key, _| {
+            evidence.push(key);
+            Ok(())
+        })?;
+        self.expect(|| "evidence of swaps".into(), evidence, uses.into_keys().map(evidence_key).collect());
+        Ok(())
     }
 
     fn extents(&mut self, kv: &dyn KvRead, mut claims: Claims) -> Result<(), StorageError> {

@@ -83,10 +83,7 @@ impl MetaState {
             }
             tolerance = tolerance.min_of(self.check_extent(extent, id, profile)?);
             let group = GroupId(extent.group);
-            let key = t::extent_key(group, id);
-            let known = tx.row::<wire::ExtentRow>(t::EXTENTS, &key)?.is_some()
-                || tx.row::<wire::GarbageRow>(t::GARBAGE, &key)?.is_some();
-            if known {
+            if self.is_known_extent(tx, &t::extent_key(group, id))? {
                 let sentence =
                     format!("extent {id} was committed before, by another command: write the object anew");
                 return Err(invalid(sentence));
@@ -127,29 +124,17 @@ impl MetaState {
         key: &Bytes,
         extents: &[NewExtent],
     ) -> Result<Vec<wire::ExtentRef>> {
-        for extent in extents {
-            self.add_extent(tx, bucket, key, extent)?;
+        for &NewExtent { id, group, length, missing } in extents {
+            let row = wire::ExtentRow {
+                length,
+                missing,
+                bucket: bucket.0,
+                key: key.clone(),
+                version: tx.version.0,
+            };
+            self.insert_extent(tx, group, id, row)?;
         }
         Ok(extents.iter().map(NewExtent::to_ref).collect())
-    }
-
-    fn add_extent(
-        &mut self,
-        tx: &mut Tx<'_>,
-        bucket: BucketId,
-        key: &Bytes,
-        extent: &NewExtent,
-    ) -> Result<()> {
-        let row = wire::ExtentRow {
-            length: extent.length,
-            missing: 0,
-            bucket: bucket.0,
-            key: key.clone(),
-            version: tx.version.0,
-        };
-        self.totals.extents = self.totals.extents.saturating_add(1);
-        self.count_bytes(tx, extent.group, 0, extent.length);
-        self.set_missing(tx, extent.group, extent.id, row, extent.missing)
     }
 }
 

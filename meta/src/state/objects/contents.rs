@@ -52,6 +52,7 @@ impl MetaState {
                 extents.extend(decode::<wire::ContentRow>(t::CONTENTS, value)?.extents);
             }
         }
+        let extents = self.current_extents(&tx.view(), extents)?;
         let mut groups =
             extents.iter().filter_map(|extent| self.map.groups().get(&proto::GroupId(extent.group)));
         Ok(groups.all(|group| self.with_companion(profile).any(|own| own.id() == group.profile)))

@@ -53,6 +53,7 @@ pub fn get_object(state: &MetaState, kv: &dyn KvRead, get: &wire::GetObject) -> 
     }
     let extents_max = if get.extents_max == 0 { usize::MAX } else { get.extents_max as usize };
     let (place, extents) = extents_from(kv, &found, get.from, extents_max)?;
+    let extents = state.current_extents(kv, extents)?;
     reply.extents_from = place.start;
     let mut tolerates = Tolerance::UNLIMITED;
     let mut groups = BTreeSet::new();

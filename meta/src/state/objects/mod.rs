@@ -1,7 +1,7 @@
 //! Objects: put, get, copy, delete, list, versions, multipart uploads and expiry. This file has the steps that they share.
 
 pub(super) mod commit;
-pub(super) mod contents;
+pub(crate) mod contents;
 pub(super) mod copy;
 pub(super) mod delete;
 pub mod expiry;
@@ -73,16 +73,40 @@ impl MetaState {
         Ok(())
     }
 
-    /// Moves extents that are no longer reachable to the garbage.
+    /// Moves extents that are no longer reachable to the garbage, with their successors.
     pub(super) fn retire_extents(&mut self, tx: &mut Tx<'_>, extents: &[wire::ExtentRef]) -> Result<()> {
-        tx.work += extents.len();
-        for extent in extents {
-            self.retire_extent(tx, GroupId(extent.group), extent_id(extent)?)?;
+        for (extent, forwarding) in self.with_successors(&tx.view(), extents.to_vec())? {
+            tx.work += 1;
+            match forwarding {
+                Some(row) => self.end_forwarding(tx, &extent, &row)?,
+                None => self.retire_extent(tx, &extent)?,
+            }
         }
         Ok(())
     }
 
-    fn retire_extent(&mut self, tx: &mut Tx<'_>, id: GroupId, extent: ExtentId) -> Result<()> {
+    /// Adds the row of a new extent, and counts it.
+    pub(super) fn insert_extent(
+        &mut self,
+        tx: &mut Tx<'_>,
+        group: GroupId,
+        extent: ExtentId,
+        row: wire::ExtentRow,
+    ) -> Result<()> {
+        self.totals.extents = self.totals.extents.saturating_add(1);
+        self.count_bytes(tx, group, 0, row.length);
+        self.set_missing(tx, group, extent, wire::ExtentRow { missing: 0, ..row }, row.missing)
+    }
+
+    /// Whether an extent with this key was committed, and still has a row.
+    pub(super) fn is_known_extent(&self, tx: &Tx<'_>, key: &[u8]) -> Result<bool> {
+        Ok(tx.get(t::EXTENTS, key)?.is_some()
+            || tx.get(t::GARBAGE, key)?.is_some()
+            || self.forwarding(&tx.view(), key)?.is_some())
+    }
+
+    pub(super) fn retire_extent(&mut self, tx: &mut Tx<'_>, extent: &wire::ExtentRef) -> Result<()> {
+        let (id, extent) = (GroupId(extent.group), extent_id(extent)?);
         let key = t::extent_key(id, extent);
         let row: Option<wire::ExtentRow> = tx.row(t::EXTENTS, &key)?;
         let row = row.ok_or_else(|| corrupt(format!("extent {extent} of group {id} has no row")))?;

@@ -72,6 +72,11 @@ impl MetaState {
         self.requests.values().filter(|request| request.signed.is_done()).map(|request| &request.change)
     }
 
+    /// The orders to recode that operators have signed.
+    pub(crate) fn signed_recodes(&self) -> impl Iterator<Item = &wire::Recode> {
+        self.done().filter_map(|change| if let Change::Recode(order) = change { Some(order) } else { None })
+    }
+
     /// Refuses an action that needs two operators.
     pub(crate) fn check_approval(
         &self,
@@ -97,6 +102,9 @@ impl MetaState {
     pub fn check_change(&self, change: &Change, by_operator: bool) -> Result<(), Failure> {
         let (weakens_protection, act) = match change {
             Change::EraseTenant(_) => return Err(approval_needed("erasing a tenant")),
+            Change::Recode(order) if order.may_weaken => {
+                return Err(approval_needed("recoding to a weaker profile"));
+            }
             Change::UndoErasure(_) => return Err(approval_needed("undoing an erasure")),
             Change::RetireSealingKeys(_) if self.retires_protected_wraps() => {
                 return Err(approval_needed("retiring the sealing key of locked or frozen objects"));
@@ -132,6 +140,7 @@ impl MetaState {
             | Change::TakeOver(_)
             | Change::AcceptChanges(_)
             | Change::ForgetVault(_)
+            | Change::Recode(_)
             | Change::Revoke(_) => (self.operators_needed(change, None) > 1, "this setting"),
         };
         if weakens_protection && self.safeguards().needs_two_persons {
@@ -147,12 +156,18 @@ impl MetaState {
         signatures: impl IntoIterator<Item = &'a wire::Signature>,
         now: Timestamp,
     ) -> BTreeSet<Identity> {
+        self.valid_signers(signatures, now).filter(|signer| matches!(signer, Identity::Operator(_))).collect()
+    }
+
+    /// The signers whose certificates are neither revoked, nor expired at `now`.
+    pub(crate) fn valid_signers<'a>(
+        &self,
+        signatures: impl IntoIterator<Item = &'a wire::Signature>,
+        now: Timestamp,
+    ) -> impl Iterator<Item = Identity> {
         let valid =
-            signatures.into_iter().filter(|signature| now.as_millis() <= signature.certificate_end_ms);
-        valid
-            .filter_map(|signature| self.signer(signature))
-            .filter(|signer| matches!(signer, Identity::Operator(_)))
-            .collect()
+            signatures.into_iter().filter(move |signature| now.as_millis() <= signature.certificate_end_ms);
+        valid.filter_map(|signature| self.signer(signature))
     }
 
     pub(crate) fn sign_change(&mut self, tx: &mut Tx<'_>, sign: wire::SignChange) -> Result<Outcome> {
@@ -318,6 +333,7 @@ impl MetaState {
             Change::RetireSealingKeys(retire) => self.retire_sealing_keys(tx, retire)?,
             Change::EraseTenant(erase) => self.erase_tenant(tx, erase)?,
             Change::UndoErasure(undo) => self.undo_erasure(tx, undo)?,
+            Change::Recode(order) => self.begin_recode(tx, order)?,
             // The signed request has the id, and is applied only once.
             Change::AddMember(_)
             | Change::RemoveMember(_)

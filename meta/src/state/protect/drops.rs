@@ -25,29 +25,27 @@ pub fn confirm_drops(
     if confirm.extents.len() > WORK_PAGE_MAX {
         return Err(invalid(format!("at most {WORK_PAGE_MAX} extents are confirmed at once")));
     }
-    let profile = |group| state.map.profiles().get(&state.map.groups().get(&group)?.profile);
-    let needed = |name: &wire::ExtentName| -> Result<u32> {
+    let mut reply = wire::ConfirmDropsReply { voters: state.protection.voters.clone(), ..Default::default() };
+    for (place, name) in (0..).zip(&confirm.extents) {
         let (group, extent) = (GroupId(name.group), ExtentId::from_wire(&name.extent)?);
+        let profile =
+            state.map.groups().get(&group).and_then(|group| state.map.profiles().get(&group.profile));
         let key = t::extent_key(group, extent);
-        let Some(wire::ExtentRow { length, .. }) = row(kv, t::EXTENTS, &key)? else {
-            let is_gone =
-                is_over(extent.granted(), state.orphan_time()) || kv.get(t::GARBAGE, &key)?.is_some();
-            return Ok(if is_gone { 0 } else { u32::MAX });
+        let needed = if state.may_become_successor(extent) {
+            u32::MAX
+        } else if let Some(wire::ExtentRow { length, .. }) = row(kv, t::EXTENTS, &key)? {
+            let profile = profile.ok_or_else(|| corrupt(format!("group {group} is unknown")))?;
+            u32::try_from(length.div_ceil(profile.stripe_bytes())).unwrap_or(u32::MAX)
+        } else if let Some(forwarding) = kv.get(t::RECODED, &key)? {
+            reply.successors.insert(place, forwarding);
+            u32::MAX
+        } else if is_over(extent.granted(), state.orphan_time()) || kv.get(t::GARBAGE, &key)?.is_some() {
+            0
+        } else {
+            u32::MAX
         };
-        let profile = profile(group).ok_or_else(|| corrupt(format!("group {group} is unknown")))?;
-        let stripe_bytes = profile.k() as u64 * u64::from(profile.shard_bytes());
-        Ok(u32::try_from(length.div_ceil(stripe_bytes)).unwrap_or(u32::MAX))
-    };
-    let stripes_needed = confirm.extents.iter().map(needed).collect::<Result<_, _>>()?;
-    let code = |profile: &placement::Profile| wire::ErasureCode {
-        k: profile.k() as u64,
-        m: profile.m() as u64,
-        local_groups: profile.local_groups().to_wire(),
-    };
-    let codes = confirm
-        .extents
-        .iter()
-        .map(|name| profile(GroupId(name.group)).map(code).unwrap_or_default())
-        .collect();
-    Ok(wire::ConfirmDropsReply { stripes_needed, codes, voters: state.protection.voters.clone() })
+        reply.stripes_needed.push(needed);
+        reply.codes.push(profile.map(Into::into).unwrap_or_default());
+    }
+    Ok(reply)
 }

@@ -5,7 +5,8 @@
 //! 1. Time, settings, voters and the keys of tenants differ only as far as the snapshot has signatures for that.
 //! 2. Each version of the own state is in the snapshot, unless there was time to delete and purge it. No retention in
 //!    COMPLIANCE mode is shorter, and no record of the audit has changed. The same holds for the recovery points of a vault.
-//! 3. Each extent of the snapshot has exactly one owner. Otherwise deleting an invented object could free a locked extent.
+//! 3. Each extent of the snapshot has exactly one owner. Otherwise deleting an invented object could free a locked extent. Each
+//!    new forwarding row of a recoding has the signatures of two storage nodes.
 //!
 //! The rows are read page by page, and memory does not grow with their number.
 
@@ -25,10 +26,10 @@ use super::changes::Request;
 use crate::state::db::tables as t;
 use crate::state::db::tx::{CHUNK, decode, row};
 use crate::state::error::{Result, refuse};
-use crate::state::objects::contents::extents_from;
+use crate::state::objects::contents::{bytes_of, extents_from};
 use crate::state::objects::extent_id;
 use crate::state::sites::CopyComparison;
-use crate::state::{MetaState, keys};
+use crate::state::{MetaState, keys, recode};
 
 /// The state whose table a pass reads.
 #[derive(Clone, Copy)]
@@ -44,6 +45,9 @@ const PASSES: &[(Side, Table)] = &[
     (Side::Own, t::AUDIT),
     (Side::Own, t::COPIES),
     (Side::Own, t::POINTS),
+    (Side::Own, t::RECODED),
+    (Side::Snapshot, t::SWAPS),
+    (Side::Snapshot, t::RECODED),
     (Side::Snapshot, t::POINTS),
     (Side::Snapshot, t::COPIES),
     (Side::Snapshot, t::ARRIVALS),
@@ -79,6 +83,8 @@ pub struct Comparison<'a> {
     /// The sum of the hashes of all references, less those of the rows that they refer to.
     balance: u64,
     secret: u128,
+    /// The evidence of swaps on the last page that the own state does not have.
+    new_swaps: Vec<wire::SwapExtents>,
 }
 
 /// How far cluster time may have gone back between the two states.
@@ -201,6 +207,7 @@ impl<'a> Comparison<'a> {
             passes: PASSES,
             range: t::whole_table(),
             balance: 0,
+            new_swaps: Vec::new(),
             secret,
         })
     }
@@ -229,12 +236,18 @@ impl<'a> Comparison<'a> {
         signed
     }
 
+    /// The new signatures in the rows of the last [`step`](Self::step). The caller must verify them, too.
+    pub fn signed_in_step(&self) -> Vec<Signed<'_>> {
+        self.new_swaps.iter().flat_map(wire::SwapExtents::signed).collect()
+    }
+
     /// Compares the next page of rows. Returns false after the last one.
     ///
     /// # Errors
     ///
     /// As [`new`](Self::new); those of the stores.
     pub fn step(&mut self, own: &dyn KvRead, new: &dyn KvRead) -> Result<bool> {
+        self.new_swaps.clear();
         let Some((&(side, table), rest)) = self.passes.split_first() else {
             return require(self.balance == 0, "its extents do not have one owner each").map(|()| false);
         };
@@ -260,6 +273,25 @@ impl<'a> Comparison<'a> {
                 }
                 (Side::Snapshot, t::COPIES) => {
                     self.copies.check_new_row(own, &key, &decode(table, value.clone())?)?;
+                    self.enter(table, &key, value)?;
+                }
+                (Side::Own, t::RECODED) => recode::successor::check_kept(new, &key, &decode(table, value)?)?,
+                (Side::Snapshot, t::SWAPS) => {
+                    if recode::rows::all_evidence().contains(&key)
+                        && own.get(table, &key)?.as_ref() != Some(&value)
+                    {
+                        self.new_swaps.push(decode(table, value)?);
+                    }
+                }
+                (Side::Snapshot, t::RECODED) => {
+                    let found = decode(table, value.clone())?;
+                    let earliest = Timestamp::from_millis(self.earliest_ms);
+                    recode::successor::check_found(
+                        (self.own, own),
+                        (self.new, new),
+                        (&key, &found),
+                        earliest,
+                    )?;
                     self.enter(table, &key, value)?;
                 }
                 (Side::Own, _) => self.check_version(own, new, table, &key, &decode(table, value)?)?,
@@ -389,6 +421,11 @@ impl<'a> Comparison<'a> {
                 )?;
                 self.book((t::extent_of(key)?, decode::<wire::ExtentRow>(table, value)?.length), -1);
                 Vec::new()
+            }
+            t::RECODED => {
+                let row: wire::ForwardingRow = decode(table, value)?;
+                self.book((t::extent_of(key)?, bytes_of(&row.new)), -i64::from(!row.keeps_old));
+                row.new
             }
             t::PARTS => decode::<wire::PartRow>(table, value)?.extents,
             t::CONTENTS => {

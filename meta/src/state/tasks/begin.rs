@@ -103,7 +103,11 @@ impl MetaState {
             Ok(TaskKind::Rebalance) => TaskGoal::Rebalance,
             Ok(TaskKind::Scrub) => TaskGoal::Scrub(self.parse_scope(begin)?),
             Ok(
-                TaskKind::Unspecified | TaskKind::DeleteBucket | TaskKind::DeleteTenant | TaskKind::Restore,
+                TaskKind::Unspecified
+                | TaskKind::DeleteBucket
+                | TaskKind::DeleteTenant
+                | TaskKind::Restore
+                | TaskKind::Recode,
             )
             | Err(_) => {
                 return Err(invalid(format!("tasks of kind {} are unknown: expected 1 to 6", begin.kind)));

@@ -137,6 +137,9 @@ pub(crate) fn describe(task: &wire::Task) -> String {
         TaskKind::DeleteBucket => format!("deletion of bucket {}/{}", task.tenant, task.bucket),
         TaskKind::DeleteTenant => format!("deletion of tenant {}", task.tenant),
         TaskKind::Restore => format!("restore of tenant {}", task.tenant),
+        TaskKind::Recode => {
+            format!("recoding of {}", task.recode().map(wire::Recode::subject).unwrap_or_default())
+        }
         TaskKind::Unspecified => "of an unknown kind".to_owned(),
     };
     format!("task {} ({what})", task.id)
@@ -239,7 +242,7 @@ impl MetaState {
         let task = self.tasks.rows.get(&end.id).filter(|task| task.is_active());
         let Some(task) = task.cloned() else { return Ok(Outcome::Done(true)) };
         let state = match end.state() {
-            TaskState::Done if self.is_finished(&task) => TaskState::Done,
+            TaskState::Done if self.is_finished(&task) || self.may_end_recode(&task) => TaskState::Done,
             TaskState::Done => return Err(invalid(format!("{} is not done", describe(&task)))),
             TaskState::Failed if task.kind() == TaskKind::Rebalance => TaskState::Failed,
             _ => return Err(invalid(format!("{} cannot end so", describe(&task)))),
@@ -262,8 +265,8 @@ impl MetaState {
         if task.kind() == TaskKind::Scrub {
             return task.slots_done >= task.slots_total;
         }
-        // A deletion or a restore ends itself.
-        if task.kind().is_deletion() || task.kind() == TaskKind::Restore {
+        // A deletion or a restore ends itself, and the recoder ends a recoding.
+        if task.kind().is_deletion() || matches!(task.kind(), TaskKind::Restore | TaskKind::Recode) {
             return false;
         }
         self.work.moving(TaskId(task.id)) == 0
@@ -285,10 +288,7 @@ impl MetaState {
     pub(super) fn count_moved(&mut self, tx: &mut Tx<'_>, task: TaskId, group: GroupId) {
         let bytes = self.slot_bytes(group);
         let Some(mut task) = self.tasks.get(task).filter(|task| task.is_active()).cloned() else { return };
-        task.slots_done = task.slots_done.saturating_add(1);
-        task.bytes_done = task.bytes_done.saturating_add(bytes);
-        task.slots_total = task.slots_total.max(task.slots_done);
-        task.bytes_total = task.bytes_total.max(task.bytes_done);
+        task.count_done(1, bytes);
         self.put_task(tx, task);
     }
 }

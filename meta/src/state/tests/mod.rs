@@ -28,6 +28,7 @@ mod profiles;
 mod protection;
 mod queries;
 mod rechecks;
+mod recode;
 mod repair;
 mod restores;
 mod revocations;

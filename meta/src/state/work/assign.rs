@@ -317,7 +317,7 @@ fn take_drops(
             for slot in row.slots.iter().filter(|slot| slot.disk == disk.0) {
                 search.found();
                 let index = wire::slot_index(slot.slot).map_err(wrong_map)?;
-                if whole && !state.may_drop_slot(kv, group, index)? {
+                if whole && !state.may_drop_slot(kv, group, index)? || state.may_become_successor(extent) {
                     continue;
                 }
                 drops.push(wire::DropExtent {

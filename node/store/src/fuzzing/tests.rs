@@ -198,6 +198,7 @@ fn hints() -> [ObjectHint; 2] {
     let short = ObjectHint {
         part: None,
         encryption: Bytes::new(),
+        origin: None,
         tenant: "dijon".parse().unwrap(),
         tenant_created_ms: 0,
         bucket: "archives".parse().unwrap(),

@@ -14,7 +14,8 @@ use super::ByzantineRun;
 use super::SECOND;
 use super::VAULT;
 use crate::plants::DisabledGuard;
-use crate::world::cluster::{BUCKET, TENANT};
+use crate::run::recode::OTHER;
+use crate::world::cluster::{BUCKET, PROFILE, TENANT};
 use crate::world::fault_class::FaultClass;
 use crate::world::focus::Lie;
 use crate::world::oracle::{self, Metadata};
@@ -36,6 +37,7 @@ impl Lie {
             Self::ForgedClocks => "a liar forged clocks",
             Self::ForgedApprovals => "a liar forged approvals",
             Self::ForgedFullness => "a liar forged full disks",
+            Self::ForgedSwaps => "a liar forged a swap",
             Self::RemovedMembers => "a liar removed the members",
             Self::Snapshot => "a liar sent an invented snapshot",
         }
@@ -53,7 +55,7 @@ pub(super) async fn tell(run: &ByzantineRun) {
         Lie::Deletions,
         Lie::TimeSource,
     ];
-    let mut loud = [
+    let mut loud = vec![
         Lie::ForgedClocks,
         Lie::ForgedApprovals,
         Lie::ForgedFullness,
@@ -61,12 +63,13 @@ pub(super) async fn tell(run: &ByzantineRun) {
         Lie::Snapshot,
         Lie::Snapshot,
     ];
+    loud.extend([Lie::ForgedSwaps; 2].iter().filter(|_| run.cluster.plan.has(FaultClass::Recode)));
     run.draws.shuffle(&mut quiet);
     run.draws.shuffle(&mut loud);
     let world = &run.cluster.world;
     let mut lies = run.cluster.plan.focus.lies.clone();
     if lies.is_empty() {
-        lies.extend(quiet.into_iter().take(4).chain(loud.into_iter().take(2)));
+        lies.extend(quiet.into_iter().take(4).chain(loud.iter().copied().take(2)));
     }
     for lie in lies {
         if lie != Lie::Snapshot && !run.seize_lead().await {
@@ -178,7 +181,43 @@ impl ByzantineRun {
                 self.propose(Action::WitnessTime(wire::WitnessTime { clocks, elapsed_ms: u64::MAX })).await;
                 self.destroy().await;
             }
+            Lie::ForgedSwaps => self.forge_swap().await?,
             Lie::Snapshot => self.invent_snapshots().await?,
+        }
+        Some(())
+    }
+
+    /// Proposes to swap each extent for one that no node has written.
+    async fn forge_swap(&self) -> Option<()> {
+        let state = self.liars_state()?;
+        let map = state.machine.map();
+        let task = state.machine.tasks().active().find(|task| task.recoding.is_some())?.id;
+        let all = map.groups().values().filter_map(|group| placement::to_placement(map, group).ok());
+        let groups = Vec::from_iter(all.map(|placement| wire::SwapGroup::from(&placement)));
+        for extent in state.committed().iter().filter(|extent| !extent.id.is_of_recoding()) {
+            let name = map.profiles().get(&extent.group.profile)?.name().as_str().replace(PROFILE, OTHER);
+            let Some(group) = map
+                .groups()
+                .values()
+                .find(|group| map.profile_named(&name).is_some_and(|it| it.id() == group.profile))
+            else {
+                continue;
+            };
+            let old =
+                wire::ExtentRef { id: extent.id.to_wire(), group: extent.group.id.0, length: extent.length };
+            let id = proto::ExtentId::of_recoding(state.machine.cluster_time(), self.draws.u128()).to_wire();
+            let swap =
+                wire::Swap { new: vec![wire::ExtentRef { id, group: group.id.0, ..old }], old: Some(old) };
+            let swaps = wire::Swaps { task, groups: groups.clone(), swaps: vec![swap] }.encode_to_vec();
+            let forge = |node| {
+                self.forge(
+                    Identity::Node(NodeId(node)),
+                    Statement::Swaps(&swaps),
+                    DisabledGuard::SwapsUnverified,
+                )
+            };
+            let signatures = (1..=2).filter_map(forge).collect();
+            self.propose(Action::SwapExtents(wire::SwapExtents { swaps: swaps.into(), signatures })).await;
         }
         Some(())
     }

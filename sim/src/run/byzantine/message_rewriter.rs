@@ -97,6 +97,9 @@ impl MessageRewriter {
                     entry.payload = state.entries.entry(id).or_insert(entry.payload.take()).clone();
                 }
             }
+            Call::RecodeExtents(job) if from == self.host && state.lie == Some(Lie::FalseCodes) => {
+                job.placements.iter_mut().for_each(falsify_code)
+            }
             Call::CommitObject(commit) if self.disabled_guard == Some(DisabledGuard::ComplianceYields) => {
                 let retention = commit.s3.as_mut().and_then(|facts| facts.lock.as_mut()?.retention.as_mut());
                 retention.into_iter().for_each(|retention| retention.set_mode(wire::LockMode::Governance));

@@ -25,9 +25,12 @@ use proto::wire::change_request::Change;
 use proto::{ErrorCode, Identity, Level, Role, wire};
 use simhost::{Death, SimEnv, Stream};
 
+use crate::model::message;
 use crate::plants::{self, DisabledGuard};
 use crate::run::options::{HEALING_LIMIT, RunOptions};
+use crate::run::recode;
 use crate::world::cluster::{BUCKET, Cluster, MetaHost, PROFILE, TENANT};
+use crate::world::fault_class::FaultClass;
 use crate::world::oracle;
 use crate::world::plan::{NodePlan, Plan};
 use crate::world::process::{Process, lock};
@@ -144,6 +147,17 @@ impl ByzantineRun {
             process.host().jump_wall(self.draws.between(2, 8).cast_signed() * HOUR_MS);
         }
         cluster.world.sleep(2 * SECOND).await;
+        if cluster.plan.has(FaultClass::Recode) {
+            recode::found(cluster).await?;
+            // At this rate, some extents still have their old code at each lie.
+            let order = message!(Recode {
+                from: PROFILE,
+                to: recode::OTHER,
+                keep_ms: 7 * DAY_MS,
+                limit_bytes_per_s: 5_000_u64
+            });
+            self.persist(async || Ok(admin.request_change(Change::Recode(order.clone())).await?)).await?;
+        }
         Ok(())
     }
 
@@ -222,7 +236,9 @@ impl ByzantineRun {
         operator.admin().create_tenant(tenant.name()).await?;
         for name in [BUCKET, VAULT] {
             let bucket: Bucket<SimEnv> = tenant.bucket(name.parse()?);
-            tenant.create_bucket(bucket.name(), &PROFILE.parse()?).await?;
+            if bucket.settings().await.is_err() {
+                tenant.create_bucket(bucket.name(), &PROFILE.parse()?).await?;
+            }
             bucket.undelete(bucket.find_deleted(wire::FindDeleted::default()).await?.versions).await?;
         }
         let protected_objects = lock(&self.protected_objects).clone();

@@ -77,6 +77,9 @@ impl ByzantineRun {
     /// Checks that no honest server has lost an object or given in, and that every acknowledged shard is on some disk.
     pub(super) fn check(&self) {
         for state in self.honest_states() {
+            if state.machine.totals().has_recoded {
+                self.cluster.faults.note_work(crate::world::fault_class::FaultClass::Recode);
+            }
             if let Err(text) = self.check_state(&state) {
                 self.require(false, format!("meta-{} {text}", state.rows.meta.id));
             }

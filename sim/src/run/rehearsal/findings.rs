@@ -74,7 +74,7 @@ impl Findings {
     /// The time from the event until the full cluster has done the work at this rate.
     fn real_time(&self, bytes_per_s: u64) -> Duration {
         let meta::Detection { down_after, out_after, .. } = meta::Detection::default();
-        let wait = if self.event == Event::Growth { Duration::ZERO } else { down_after + out_after };
+        let wait = if self.event.is_task() { Duration::ZERO } else { down_after + out_after };
         wait + Duration::from_secs(self.real_bytes / bytes_per_s.max(1))
     }
 }

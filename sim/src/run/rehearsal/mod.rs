@@ -1,4 +1,4 @@
-//! The rehearsal: the reference cluster loses a disk, a node or a rack on a busy evening, or gets a new node.
+//! The rehearsal: the reference cluster loses a disk, a node or a rack on a busy evening, gets a new node, or is recoded.
 //!
 //! The daemons are the production code with its default settings, on disks and ports of limited speed. No simulator can move
 //! 9 TB, so the model differs from the cluster in three ways:
@@ -23,7 +23,7 @@ use proto::{DiskId, NodeId};
 use simhost::disk::DiskSpeed;
 use simhost::{Death, DiskDevice, TraceOutput, World, WorldOptions};
 
-use crate::world::cluster::{Cluster, NodeHost};
+use crate::world::cluster::{Cluster, NodeHost, PROFILE};
 use crate::world::plan::{NodePlan, Plan};
 use crate::world::{logs, oracle};
 pub use findings::{Findings, Latencies};
@@ -33,6 +33,8 @@ use steady_load::SteadyLoad;
 pub const SCALE: u64 = 16;
 /// The mean object of the reference cluster has 18 MB.
 const OBJECT_BYTES: u64 = 18_000_000 / SCALE;
+/// The objects of the reference cluster.
+const DATA_BYTES: u64 = 1_800_000_000_000_000;
 /// The shards on each disk of the reference cluster: 1.8 PB in `rs-4-2` on 290 disks.
 const STORED_BYTES_OF_DISK: u64 = 9_300_000_000_000;
 /// A hard disk with 7200 revolutions a minute.
@@ -63,6 +65,15 @@ pub enum Event {
     Rack,
     /// A node is added, and an operator begins a rebalance.
     Growth,
+    /// An operator recodes all data to 14 + 4. The bytes are those of objects, and not of shards.
+    Recode,
+}
+
+impl Event {
+    /// Whether an operator begins the work, and nothing has failed.
+    fn is_task(self) -> bool {
+        matches!(self, Self::Growth | Self::Recode)
+    }
 }
 
 /// The parameters of a rehearsal.
@@ -89,7 +100,7 @@ impl Rehearsal {
         plan.profile.slots_per_disk = match event {
             Event::Disk | Event::DiskBesideEmpty => placement::SLOTS_PER_DISK,
             Event::Node => 30,
-            Event::Rack | Event::Growth => 8,
+            Event::Rack | Event::Growth | Event::Recode => 8,
         };
         let tunables = &mut plan.tunables;
         (tunables.scale, tunables.out_after, tunables.run_shards) = (Some(SCALE), OUT_AFTER, 5);
@@ -141,6 +152,7 @@ async fn play(cluster: &Arc<Cluster>, rehearsal: &Rehearsal) -> Result<Findings,
             let new = nodes.last().map_or(0, |node| node.disks.len() as u64);
             STORED_BYTES_OF_DISK * (disks - new) / disks * new
         }
+        Event::Recode => DATA_BYTES,
         _ => STORED_BYTES_OF_DISK * lost.len() as u64,
     };
     Ok(Findings {
@@ -178,7 +190,7 @@ fn victims(cluster: &Cluster, event: Event) -> Vec<Arc<NodeHost>> {
     let is_struck = |node: &Arc<NodeHost>| match event {
         Event::Disk | Event::DiskBesideEmpty | Event::Node => node.id == NodeId(1),
         Event::Rack => node.rack == 1,
-        Event::Growth => false,
+        Event::Growth | Event::Recode => false,
     };
     cluster.nodes().into_iter().filter(is_struck).collect()
 }
@@ -204,6 +216,15 @@ async fn strike(cluster: &Cluster, event: Event) -> Result<(), String> {
         }
         Event::Node | Event::Rack => {
             victims.iter().for_each(|node| node.process.kill(Death::Power, TIME_LIMIT))
+        }
+        Event::Recode => {
+            let to = super::recode::OTHER.to_owned();
+            admin
+                .create_profile(wire::CreateProfile { name: to.clone(), k: 14, m: 4, ..cluster.profile() })
+                .await
+                .map_err(text)?;
+            let order = wire::Recode { from: PROFILE.into(), to, ..Default::default() };
+            admin.request_change(wire::change_request::Change::Recode(order)).await.map_err(text)?;
         }
         Event::Growth => {
             add_node(cluster, &cluster.plan.racks[0][0]).await?;
@@ -231,9 +252,13 @@ async fn follow(cluster: &Cluster, event: Event) -> Result<(u64, Vec<(Duration, 
             curve.push((cluster.world.now(), disks.iter().map(|disk| disk.counters().patient_bytes).sum()));
             cluster.world.sleep(LOOK_EVERY).await;
         }
-        if event == Event::Growth {
-            let task = admin.tasks().await.map_err(text)?.tasks.pop().ok_or("there is no task")?;
-            if task.state() != wire::TaskState::Running {
+        if event.is_task() {
+            let mut listed = admin.tasks().await.map_err(text)?;
+            let task = listed.tasks.pop().ok_or("there is no task")?;
+            // A recoding has copied everything when it waits for a backup.
+            if task.state() != wire::TaskState::Running
+                || listed.paces.iter().any(|pace| pace.stuck.contains("backup"))
+            {
                 return Ok((task.bytes_done, curve));
             }
         } else {

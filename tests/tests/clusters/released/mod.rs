@@ -8,6 +8,7 @@ mod mixed;
 mod objects;
 mod open;
 mod os_api;
+mod recode;
 mod status;
 mod upgrade;
 

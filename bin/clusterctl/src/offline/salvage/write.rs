@@ -1,6 +1,5 @@
 //! Writes the objects that can be saved.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -9,7 +8,6 @@ use anyhow::Context;
 use backup::salvage::plan::{Object, Version};
 use backup::salvage::read;
 use bytes::Bytes;
-use codec::Codec;
 use futures_util::{StreamExt, stream};
 use indicatif::ProgressBar;
 use proto::ShardName;
@@ -58,8 +56,7 @@ pub(super) struct Writer<'a> {
     is_dry: bool,
     /// The sealing keys of the S3 gateways, and the keys of tenants.
     keys: Option<Keychain>,
-    /// Codecs by `k`, `m`, local groups and length of shards.
-    codecs: BTreeMap<(usize, usize, usize, usize), Codec>,
+    codecs: read::Codecs,
     bar: ProgressBar,
 }
 
@@ -80,7 +77,7 @@ impl<'a> Writer<'a> {
             fs::create_dir_all(root).with_context(|| format!("cannot create {}", root.display()))?;
         }
         let bar = if is_dry { ProgressBar::hidden() } else { bar("saving", bytes) };
-        Ok(Self { disks, root, is_dry, keys, codecs: BTreeMap::new(), bar })
+        Ok(Self { disks, root, is_dry, keys, codecs: read::Codecs::default(), bar })
     }
 
     /// Saves all versions of an object, the best first. Returns the result for each.
@@ -162,19 +159,15 @@ impl<'a> Writer<'a> {
         version: &Version,
         mut take: impl FnMut(&[u8]) -> anyhow::Result<bool>,
     ) -> anyhow::Result<bool> {
-        let (disks, codecs, mut decryption) =
-            (self.disks, &mut self.codecs, Decryption::new(self.keys.as_ref(), tenant));
-        let mut parts = stream::iter(&version.parts)
-            .map(|part| {
-                let geometry = part.geometry;
-                let numbers =
-                    (geometry.k(), geometry.m(), geometry.local_groups().count(), geometry.shard_bytes());
-                let codec = codecs.entry(numbers).or_insert_with(|| Codec::new(geometry)).clone();
-                async move {
-                    (part, read::part(&LocalDisks(disks), &codec, part).await.map_err(anyhow::Error::msg))
-                }
-            })
-            .buffered(STRIPES_IN_FLIGHT);
+        let disks = &LocalDisks(self.disks);
+        let codecs = &self.codecs;
+        let mut decryption = Decryption::new(self.keys.as_ref(), tenant);
+        let mut parts =
+            stream::iter(&version.parts)
+                .map(|part| async move {
+                    (part, read::part(disks, codecs, part).await.map_err(anyhow::Error::msg))
+                })
+                .buffered(STRIPES_IN_FLIGHT);
         while let Some((part, pieces)) = parts.next().await {
             self.bar.inc(part.bytes.into());
             for piece in decryption.push(part, pieces?)? {

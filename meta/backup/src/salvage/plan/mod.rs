@@ -5,6 +5,9 @@
 //! version is complete if every byte belongs to a stripe with `k` shards. Its end is certain after a stripe that is not full,
 //! since only the last stripe of an object can be so. The end is likely if a full stripe ends at the length that the client
 //! announced. Otherwise the end is unknown.
+//!
+//! After a recoding, the stripes of a put have several codes, and may overlap. Any recoded extent may end with a short stripe, so
+//! its hint says where the put ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -101,7 +104,7 @@ pub(super) struct PartPut {
 /// How certain the end of a version is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// Certain: the last stripe is not full.
+    /// Certain: the last stripe that the client wrote is not full.
     Certain,
     /// Likely: the version is as long as the client announced.
     Announced,
@@ -109,7 +112,7 @@ pub enum End {
     Open,
 }
 
-/// One stripe of a version.
+/// One stripe of a version, or the rest of one that overlaps the stripe before it.
 #[derive(Debug)]
 pub struct Part {
     /// Offset in the object.
@@ -122,8 +125,6 @@ pub struct Part {
     pub encryption: Bytes,
     /// Number of bytes of the object in the stripe.
     pub bytes: u32,
-    /// The code of the stripe.
-    pub geometry: Geometry,
     /// Stripes with these bytes. Each has at least `k` shards; the best comes first.
     pub(super) copies: Vec<Copy>,
 }
@@ -134,7 +135,11 @@ pub(super) struct Copy {
     pub(super) stripe: StripeName,
     /// Number of the extent in the put.
     extent: u32,
+    /// Offset in the put.
+    pub(super) offset: u64,
     bytes: u32,
+    pub(super) geometry: Geometry,
+    ends_put: bool,
     /// The shards by slot. A slot may have several shards.
     pub(super) shards: Vec<(SlotIndex, usize)>,
 }
@@ -170,8 +175,9 @@ type Objects = BTreeMap<(ObjectName, Option<u64>), BTreeMap<ExtentId, Building>>
 /// A version while its stripes are collected.
 struct Building {
     hint: Arc<ObjectHint>,
-    geometry: Geometry,
-    stripes: BTreeMap<u64, Vec<Copy>>,
+    /// The code with which the client wrote.
+    geometry: Option<Geometry>,
+    stripes: Vec<Copy>,
 }
 
 impl Filter {
@@ -242,8 +248,8 @@ fn add<'a>(
         .entry((ObjectName::of(hint), removed_tenant))
         .or_default()
         .entry(hint.put)
-        .or_insert_with(|| Building { hint: hint.clone(), geometry, stripes: BTreeMap::new() });
-    if building.geometry != geometry {
+        .or_insert_with(|| Building { hint: hint.clone(), geometry: None, stripes: Vec::new() });
+    if hint.origin.is_none() && *building.geometry.get_or_insert(geometry) != geometry {
         return Err("it contradicts other stripes of the same put".to_owned());
     }
     // The length of a stripe fits, since `Geometry::new` accepted it.
@@ -253,8 +259,16 @@ fn add<'a>(
     };
     let mut shards: Vec<_> = shards.filter(fits).map(|shard| (shard.slot, shard.disk)).collect();
     shards.sort();
-    let copy = Copy { stripe, extent: hint.extent, bytes: hint.stripe_bytes, shards };
-    building.stripes.entry(offset).or_default().push(copy);
+    let ends_put = hint.ends_put(offset);
+    building.stripes.push(Copy {
+        stripe,
+        extent: hint.extent,
+        offset,
+        bytes: hint.stripe_bytes,
+        geometry,
+        ends_put,
+        shards,
+    });
     Ok(())
 }
 
@@ -389,30 +403,38 @@ impl Missing {
 }
 
 impl Building {
-    fn judge(self, put: ExtentId, part: Option<(CommandId, u32)>) -> Version {
-        let (geometry, k) = (self.geometry, self.geometry.k());
-        let is_whole =
-            |copy: &Copy| geometry.local_groups().determine(k, geometry.m(), copy.slots().to_wire());
-        let full = self.hint.full_stripe_bytes();
+    fn judge(mut self, put: ExtentId, part: Option<(CommandId, u32)>) -> Version {
         let (mut parts, mut missing, mut end, mut bytes) = (Vec::new(), Vec::new(), End::Open, 0);
-        for (offset, mut copies) in self.stripes {
-            if offset > bytes {
-                missing.push(Missing::Bytes { from: bytes, to: offset });
-            }
-            // If only one of these extents was committed, it was the last one.
-            copies.sort_by_key(|copy| (!is_whole(copy), std::cmp::Reverse(copy.extent)));
-            let Some(best) = copies.first() else { continue };
-            let length = best.bytes;
-            if !is_whole(best) {
+        self.stripes.sort_by_key(|copy| std::cmp::Reverse(copy.offset));
+        // The stripes that have the next byte.
+        let mut here: Vec<Copy> = Vec::new();
+        loop {
+            here.extend(std::iter::from_fn(|| self.stripes.pop_if(|copy| copy.offset <= bytes)));
+            here.retain(|copy| copy.end() > bytes && end == End::Open || copy.offset == bytes);
+            here.sort_by_key(Copy::rank);
+            let Some(best) = here.first() else {
+                let Some(next) = self.stripes.last() else { break };
+                missing.push(Missing::Bytes { from: bytes, to: next.offset });
+                bytes = next.offset;
+                continue;
+            };
+            let offset = std::mem::replace(&mut bytes, best.end());
+            let length = u32::try_from(bytes - offset).unwrap_or(best.bytes);
+            if !best.is_whole() {
                 let (stripe, found) = (best.stripe, best.slots().len());
-                missing.push(Missing::Shards { offset, bytes: length, stripe, found, needed: k });
+                missing.push(Missing::Shards {
+                    offset,
+                    bytes: length,
+                    stripe,
+                    found,
+                    needed: best.geometry.k(),
+                });
             }
-            copies.retain(|copy| is_whole(copy) && copy.bytes == length);
-            bytes = offset + u64::from(length);
-            end = if u64::from(length) < full { End::Certain } else { End::Open };
+            end = if best.ends_put { End::Certain } else { End::Open };
+            let copies = here.iter().filter(|copy| copy.is_whole() && copy.end() >= bytes).cloned().collect();
             let encryption = self.hint.encryption.clone();
             let number = part.map_or(0, |(_, number)| number);
-            parts.push(Part { offset, number, in_put: offset, encryption, bytes: length, geometry, copies });
+            parts.push(Part { offset, number, in_put: offset, encryption, bytes: length, copies });
         }
         let ObjectHint { tenant_created_ms, object_bytes: announced, .. } = *self.hint;
         let mut version = Version { put, tenant_created_ms, parts, bytes, end, missing, upload: None };
@@ -425,6 +447,21 @@ impl Building {
 }
 
 impl Copy {
+    fn end(&self) -> u64 {
+        self.offset + u64::from(self.bytes)
+    }
+
+    fn is_whole(&self) -> bool {
+        self.geometry.local_groups().determine(self.geometry.k(), self.geometry.m(), self.slots().to_wire())
+    }
+
+    /// The best stripe has the lowest rank. A second node may have rejected a recoded stripe, so the client's own comes first. Of
+    /// several attempts of a client or of a recoding, the last one was committed.
+    fn rank(&self) -> (bool, bool, std::cmp::Reverse<(u32, ExtentId)>) {
+        let id = self.stripe.extent;
+        (!self.is_whole(), id.is_of_recoding(), std::cmp::Reverse((self.extent, id)))
+    }
+
     /// Number of slots with a shard.
     fn slots(&self) -> SlotMask {
         self.shards.iter().map(|(slot, _)| *slot).collect()

@@ -28,6 +28,7 @@ pub(crate) fn hint(key: &str, put: u64) -> ObjectHint {
         matrix: MATRIX,
         part: None,
         encryption: Bytes::new(),
+        origin: None,
     }
 }
 
@@ -232,4 +233,37 @@ fn filters_and_directories() {
     assert!(keys(nobody).is_empty());
     let nowhere = Filter { bucket: "other".parse().ok(), ..Filter::default() };
     assert!(keys(nowhere).is_empty());
+}
+
+/// A put has two extents: two stripes, and 100 bytes. The short stripe with which the first one ends under `3 + 2` is not the end of
+/// the put, and stripes of both codes complete each other.
+#[test]
+fn recoded_stripes_are_joined() {
+    let old = hint("a", 1);
+    let length = |length| proto::wire::ExtentRef { id: old.put.to_wire(), group: 1, length };
+    let new = ObjectHint {
+        k: 3,
+        stripe_bytes: 3 << 16,
+        extent: 5,
+        origin: Some(old.origin_of(&length(2 * FULL))),
+        ..old.clone()
+    };
+    let mut found = Inventory::default();
+    stripe(&mut found, &old, 0, &[0, 1, 2, 3]);
+    stripe(&mut found, &new, 0, &[0]);
+    stripe(&mut found, &new, 1, &[0, 1, 4]);
+    stripe(&mut found, &ObjectHint { stripe_bytes: 2 << 16, ..new.clone() }, 2, &[0, 1, 2]);
+    let outline = |found: &Inventory| {
+        let version = &planned(found).objects[0].versions[0];
+        (Vec::from_iter(version.parts.iter().map(|part| part.bytes)), version.end)
+    };
+    assert_eq!(outline(&found), (vec![4 << 16, 2 << 16, 2 << 16], End::Open));
+    let last = ObjectHint { extent: 6, extent_offset: 2 * FULL, ..short(&old) };
+    stripe(
+        &mut found,
+        &ObjectHint { k: 3, origin: Some(last.origin_of(&length(100))), ..last },
+        0,
+        &[2, 3, 4],
+    );
+    assert_eq!(outline(&found), (vec![4 << 16, 2 << 16, 2 << 16, 100], End::Certain));
 }

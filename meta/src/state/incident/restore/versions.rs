@@ -273,7 +273,7 @@ impl MetaState {
         let place = self.deleted_key(bucket, key, row.version)?;
         self.take_deleted(tx, &step.restore.tenant, place, row);
         self.remember_version(tx, bucket, key, row)?;
-        name_bucket(tx, bucket, &row.extents)?;
+        name_bucket(self, tx, bucket, &row.extents)?;
         // A later lock that has ended must not give the bucket object lock.
         let drops_lock = self.level() >= proto::Level::SOUND_RESTORES
             && earlier.lock() == wire::Lock::default()
@@ -398,9 +398,14 @@ fn has_history(tx: &Tx<'_>, step: &Step<'_>, found: &[Found]) -> Result<bool, St
 }
 
 /// The row of an extent names the bucket of its object, and a bucket that was made anew has another id.
-fn name_bucket(tx: &mut Tx<'_>, bucket: BucketId, extents: &[wire::ExtentRef]) -> Result<(), StorageError> {
-    for extent in extents {
-        let key = t::extent_key(GroupId(extent.group), extent_id(extent)?);
+fn name_bucket(
+    state: &MetaState,
+    tx: &mut Tx<'_>,
+    bucket: BucketId,
+    extents: &[wire::ExtentRef],
+) -> Result<(), StorageError> {
+    for (extent, _) in state.with_successors(&tx.view(), extents.to_vec())? {
+        let key = t::extent_key(GroupId(extent.group), extent_id(&extent)?);
         if let Some(row) = tx.row::<wire::ExtentRow>(t::EXTENTS, &key)?.filter(|row| row.bucket != bucket.0) {
             tx.put(t::EXTENTS, key, &wire::ExtentRow { bucket: bucket.0, ..row });
         }

@@ -1,0 +1,171 @@
+//! The leader's part in recodings: it finds the extents, gives them to nodes in *jobs*, releases old extents, and ends the tasks.
+//!
+//! Nothing here is replicated. A task works in *passes* over its data, until a pass finds nothing. A new leader begins a new pass,
+//! and the extents of unfinished jobs are orphans. Memory grows with the groups and the nodes, and not with the data.
+//!
+//! This module only decides. `server/recoding.rs` calls the nodes, and [`crate::state::recode`] has the rules.
+
+mod job;
+mod pass;
+mod plan;
+mod releases;
+mod walk;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use env::{KvRead, Monotonic, Rng};
+use placement::Fills;
+use proto::wire::command::Action;
+use proto::{CommandId, Timestamp, wire};
+
+use crate::options::JobLimits;
+use crate::state::{MetaState, Result};
+use job::Wait;
+use pass::Passes;
+use releases::Releases;
+
+pub use job::Job;
+pub use plan::plan;
+
+/// Buckets that get their new profile in one round.
+const SWITCHES_MAX: usize = 16;
+
+/// The facts on which one round decides.
+pub struct Round<'a, R> {
+    /// The state.
+    pub state: &'a MetaState,
+    /// Its rows.
+    pub kv: &'a dyn KvRead,
+    /// The space of the disks.
+    pub fills: &'a Fills,
+    /// The limits of a job.
+    pub limits: JobLimits,
+    /// The time of the leader's process.
+    pub now: Monotonic,
+    /// The cluster time that a command would get.
+    pub wall: Timestamp,
+    /// The volumes of the metadata servers are short of space.
+    pub is_metadata_short: bool,
+    /// A voter that could not confirm drops now.
+    pub absent_voter: Option<u64>,
+    /// Spreads the jobs over groups and nodes.
+    pub rng: &'a R,
+}
+
+/// The decisions of one round.
+#[derive(Default)]
+pub struct Decisions {
+    /// The jobs to begin. Each must be given back to [`Recoder::ended`].
+    pub jobs: Vec<Job>,
+    /// The commands to propose.
+    pub commands: Vec<Action>,
+    /// By task: the reason why it waits.
+    pub waits: BTreeMap<u32, String>,
+    /// A search has stopped at its limit for one round.
+    pub goes_on: bool,
+}
+
+/// One leader's memory of the recodings.
+#[derive(Default)]
+pub struct Recoder {
+    tasks: BTreeMap<u32, Passes>,
+    running: Vec<Job>,
+    releases: Releases,
+}
+
+impl Recoder {
+    /// Decides one round.
+    ///
+    /// # Errors
+    ///
+    /// Those of the store.
+    pub fn next(&mut self, round: &Round<'_, impl Rng>) -> Result<Decisions> {
+        let state = round.state;
+        let mut decisions = Decisions { commands: self.releases.next(round)?, ..Decisions::default() };
+        let tasks =
+            Vec::from_iter(state.conversions().filter(|(task, _)| task.state() == wire::TaskState::Running));
+        self.tasks.retain(|id, _| tasks.iter().any(|(task, _)| task.id == *id));
+        for (task, conversion) in tasks {
+            let switches = state
+                .buckets_to_switch(conversion)
+                .filter(|(tenant, bucket)| state.may_switch(tenant, bucket, conversion.to));
+            decisions.commands.extend(switches.take(SWITCHES_MAX).map(|(tenant, bucket)| {
+                Action::SetBucketProfile(wire::SetBucketProfile {
+                    tenant: tenant.to_owned(),
+                    bucket: bucket.to_owned(),
+                    profile: task.recode().map(|order| order.to.clone()).unwrap_or_default(),
+                    command_id: CommandId::new(round.wall, round.rng.u128()).to_wire(),
+                })
+            }));
+            let passes = self.tasks.entry(task.id).or_default();
+            if std::mem::replace(&mut passes.limit_bytes_per_s, task.limit_bytes_per_s)
+                != task.limit_bytes_per_s
+            {
+                passes.next_job_at = round.now;
+            }
+            let mut wait = None;
+            while passes.next_job_at <= round.now
+                && let Some(batch) = passes.next_batch(round, conversion, &mut decisions.goes_on)?
+            {
+                match Job::place(round, task.id, &batch, &self.running) {
+                    Ok(job) => {
+                        passes.next_job_at =
+                            next_turn(passes.next_job_at, round.now, job.bytes(), task.limit_bytes_per_s);
+                        self.running.push(job.clone());
+                        decisions.jobs.push(job);
+                    }
+                    Err(reason) => {
+                        passes.put_back(batch.extents);
+                        wait = Some(reason);
+                        break;
+                    }
+                }
+            }
+            if self.running.iter().any(|job| job.call.task == task.id) {
+                continue;
+            }
+            passes.finish(round, conversion);
+            if let Some(reason) = passes.result().filter(|_| state.may_end_recode(task)) {
+                let state = wire::TaskState::Done.into();
+                decisions.commands.push(Action::EndTask(wire::EndTask { id: task.id, state, reason }));
+            }
+            let of_release = self.releases.obstacle(task);
+            let reason = match wait {
+                Some(Wait::Turn) => None,
+                Some(Wait::Room(reason)) => {
+                    Some(of_release.map_or_else(|| reason.clone(), |old| format!("{reason}; {old}")))
+                }
+                Some(Wait::Repair(reason)) => Some(reason),
+                None if passes.has_found_nothing() => of_release.or_else(|| state.writer_of(conversion)),
+                None => passes.problem(),
+            };
+            decisions.waits.extend(reason.map(|reason| (task.id, reason)));
+        }
+        Ok(decisions)
+    }
+
+    /// Takes the result of a job: the number of its extents that are swapped, and the problem of the next one.
+    pub fn ended(&mut self, job: &Job, swapped: usize, problem: Option<String>) {
+        self.running.retain(|other| other != job);
+        if let Some(passes) = self.tasks.get_mut(&job.call.task) {
+            passes.count_job(swapped, problem);
+        }
+    }
+
+    /// Gives the extents of a job behind the one at `place` to another job. So an extent that always fails holds up no others.
+    pub fn repeat_behind(&mut self, job: &Job, place: usize) {
+        if let Some(passes) = self.tasks.get_mut(&job.call.task) {
+            passes.put_back(
+                job.call.swaps.iter().skip(place + 1).filter_map(|swap| swap.old.clone()).collect(),
+            );
+        }
+    }
+}
+
+/// The time of the job after one of `bytes`, under a limit. Up to a second of unused time counts, since rounds are that far apart.
+fn next_turn(turn: Monotonic, now: Monotonic, bytes: u64, limit_bytes_per_s: u64) -> Monotonic {
+    let length =
+        Duration::from_micros(bytes.saturating_mul(1_000_000).checked_div(limit_bytes_per_s).unwrap_or(0));
+    turn.after(now.since(turn).saturating_sub(Duration::from_secs(1))).after(length)
+}

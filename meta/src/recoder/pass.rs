@@ -1,0 +1,188 @@
+//! The passes of one task: which extents come next, and whether any is left.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use env::{BackOff, Monotonic};
+use proto::{GroupId, ProfileId, wire};
+
+use super::Round;
+use super::walk::Walk;
+use crate::state::Result;
+use crate::state::db::tables as t;
+use crate::state::db::tx::row;
+use crate::state::recode::forwarding::key_of;
+use crate::state::recode::{Conversion, Destination};
+
+/// The steps of a walk that the search for one batch takes.
+const STEPS_MAX: usize = 256;
+
+/// The old extents of one job, and the profile that they get.
+pub(super) struct Batch {
+    pub(super) extents: Vec<wire::ExtentRef>,
+    pub(super) profile: ProfileId,
+}
+
+/// The findings of one pass.
+#[derive(Default)]
+struct Findings {
+    /// No client could write with the old profile when the pass began.
+    is_final: bool,
+    /// An extent had to be recoded.
+    has_work: bool,
+    has_progress: bool,
+    /// The extents that keep their stronger code.
+    stronger: u64,
+    problem: Option<String>,
+}
+
+/// The leader's memory of one running task.
+#[derive(Default)]
+pub(super) struct Passes {
+    /// The limit of the task, and the earliest time of the next job under it.
+    pub(super) limit_bytes_per_s: u64,
+    pub(super) next_job_at: Monotonic,
+    /// `None` between two passes.
+    walk: Option<Walk>,
+    /// The extents that the walk has passed, and that no job has.
+    waiting: VecDeque<wire::ExtentRef>,
+    current: Findings,
+    last: Option<Findings>,
+    next_pass_at: Monotonic,
+    /// The passes in a row that have swapped nothing.
+    idle_passes: u32,
+}
+
+impl Passes {
+    /// The next extents that can be recoded now. Sets `goes_on` if the search has stopped early.
+    pub(super) fn next_batch<R>(
+        &mut self,
+        round: &Round<'_, R>,
+        conversion: Conversion,
+        goes_on: &mut bool,
+    ) -> Result<Option<Batch>> {
+        if self.walk.is_none() && !self.begin(round, conversion) {
+            return Ok(None);
+        }
+        let mut batch: Option<Batch> = None;
+        let mut of_other_profile = Vec::new();
+        let mut bytes = 0;
+        let mut steps = 0;
+        let count_max = round.limits.extents_max;
+        while bytes < round.limits.bytes_max
+            && of_other_profile.len() < count_max
+            && batch.as_ref().is_none_or(|it| it.extents.len() < count_max)
+        {
+            let Some(extent) = self.waiting.pop_front() else {
+                steps += 1;
+                *goes_on |= steps > STEPS_MAX;
+                let Some(walk) = self.walk.as_mut().filter(|walk| !walk.is_done() && steps <= STEPS_MAX)
+                else {
+                    break;
+                };
+                self.waiting.extend(walk.step(round.state, round.kv, count_max)?);
+                continue;
+            };
+            let Some(profile) = self.judge(round, conversion, &extent)? else { continue };
+            let batch = batch.get_or_insert(Batch { extents: Vec::new(), profile });
+            if batch.profile != profile {
+                of_other_profile.push(extent);
+            } else if !batch.extents.contains(&extent) {
+                bytes += extent.length;
+                batch.extents.push(extent);
+            }
+        }
+        self.put_back(of_other_profile);
+        Ok(batch)
+    }
+
+    /// Begins a pass, if one is due.
+    fn begin<R>(&mut self, round: &Round<'_, R>, conversion: Conversion) -> bool {
+        let is_final = round.state.writer_of(conversion).is_none();
+        if let Some(last) = &mut self.last {
+            // A new bucket may have got the old profile.
+            last.is_final &= is_final;
+            let is_last_check = is_final && !last.has_work;
+            if is_last_check && last.is_final || !is_last_check && round.now < self.next_pass_at {
+                return false;
+            }
+        }
+        self.walk = Some(Walk::new(round.state, conversion.source));
+        self.current = Findings { is_final, ..Findings::default() };
+        true
+    }
+
+    /// The new profile of an extent, if it needs one and all its shards can be read.
+    fn judge<R>(
+        &mut self,
+        round: &Round<'_, R>,
+        conversion: Conversion,
+        extent: &wire::ExtentRef,
+    ) -> Result<Option<ProfileId>> {
+        let Round { state, kv, .. } = *round;
+        let key = key_of(extent)?;
+        let found = state.map().groups().get(&GroupId(extent.group)).zip(row::<wire::ExtentRow>(
+            kv,
+            t::EXTENTS,
+            &key,
+        )?);
+        let (Some((group, row)), None) = (found, state.forwarding(kv, &key)?) else { return Ok(None) };
+        match state.destination(conversion, group, &row) {
+            Destination::Stays => {}
+            Destination::StaysStronger => self.current.stronger += 1,
+            Destination::Profile(profile) => {
+                self.current.has_work = true;
+                if row.missing == 0 && state.is_sound(group) {
+                    return Ok(Some(profile));
+                }
+                self.current.problem.get_or_insert_with(|| {
+                    format!("group {} has to be whole first: see `clusterctl health`", group.id)
+                });
+            }
+        }
+        Ok(None)
+    }
+
+    /// Makes these extents the next ones.
+    pub(super) fn put_back(&mut self, extents: Vec<wire::ExtentRef>) {
+        extents.into_iter().rev().for_each(|extent| self.waiting.push_front(extent));
+    }
+
+    pub(super) fn count_job(&mut self, swapped: usize, problem: Option<String>) {
+        self.current.has_progress |= swapped > 0;
+        self.current.problem = problem.or(self.current.problem.take());
+    }
+
+    /// Ends a pass whose walk has ended. The task must have no running job.
+    pub(super) fn finish<R>(&mut self, round: &Round<'_, R>, conversion: Conversion) {
+        if self.waiting.is_empty() && self.walk.take_if(|walk| walk.is_done()).is_some() {
+            self.current.is_final &= round.state.writer_of(conversion).is_none();
+            self.idle_passes = if self.current.has_progress { 0 } else { self.idle_passes.saturating_add(1) };
+            let back_off = BackOff::new(Duration::from_millis(250), round.limits.lease / 6);
+            self.next_pass_at = round.now.after(back_off.pause(self.idle_passes));
+            self.last = Some(std::mem::take(&mut self.current));
+        }
+    }
+
+    /// Whether the last pass has found no extent to recode, and the present one neither.
+    pub(super) fn has_found_nothing(&self) -> bool {
+        !self.current.has_work && self.last.as_ref().is_some_and(|last| !last.has_work)
+    }
+
+    /// The last remark of the task, once no extent is left and none can come. It is usually empty.
+    pub(super) fn result(&self) -> Option<String> {
+        let last = self.last.as_ref().filter(|last| last.is_final && self.has_found_nothing())?;
+        Some(match last.stronger {
+            0 => String::new(),
+            count => format!("extents that keep their stronger code: {count}"),
+        })
+    }
+
+    /// The latest reason why an extent was left out.
+    pub(super) fn problem(&self) -> Option<String> {
+        self.current
+            .problem
+            .clone()
+            .or_else(|| self.last.as_ref().filter(|_| !self.current.has_progress)?.problem.clone())
+    }
+}

@@ -1,0 +1,60 @@
+//! Finds the batches whose old extents may go. They also go after their task was cancelled.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use env::Order;
+use proto::wire;
+use proto::wire::command::Action;
+
+use super::Round;
+use crate::state::Result;
+use crate::state::db::tables as t;
+use crate::state::db::tx::decode;
+use crate::state::recode::rows::all_releases;
+
+/// The batches that one round looks at.
+const PAGE: usize = 16;
+
+/// The position in the queue of releases. The search passes a batch that has to wait, and starts over at the first one that is not due.
+#[derive(Default)]
+pub(super) struct Releases {
+    after: Option<Bytes>,
+    /// By task: the first obstacle since the search has started over.
+    obstacles: BTreeMap<u32, String>,
+}
+
+impl Releases {
+    pub(super) fn next<R>(&mut self, round: &Round<'_, R>) -> Result<Vec<Action>> {
+        let Round { state, kv, wall, .. } = *round;
+        let range = self.after.take().map_or_else(
+            || {
+                self.obstacles.clear();
+                all_releases()
+            },
+            |after| all_releases().after(&after),
+        );
+        let mut commands = Vec::new();
+        for (place, (key, value)) in (1..).zip(kv.scan(t::SWAPS, &range, Order::Ascending, PAGE)?) {
+            let release: wire::ReleaseExtents = decode(t::SWAPS, value)?;
+            // Drops that cannot be confirmed would hold up other drops.
+            let absence = round
+                .absent_voter
+                .map(|id| format!("metadata server {id} has to confirm that the old shards may go"));
+            match state.obstacle_to_release(kv, &release, wall)?.or(absence) {
+                Some(reason) => _ = self.obstacles.entry(release.task).or_insert(reason),
+                None => commands.push(Action::ReleaseExtents(release)),
+            }
+            if place == PAGE && release.due_ms <= state.retention_time_at(wall).as_millis() {
+                self.after = Some(key);
+            }
+        }
+        Ok(commands)
+    }
+
+    /// Why the old extents of a task stay, or else those before them in the queue.
+    pub(super) fn obstacle(&self, task: &wire::Task) -> Option<String> {
+        let keeps = task.recoding.as_ref().is_some_and(|recoding| recoding.kept_bytes > 0);
+        self.obstacles.get(&task.id).or(self.obstacles.values().next()).filter(|_| keeps).cloned()
+    }
+}

@@ -1,0 +1,181 @@
+//! Recodings from 4 + 2 to 3 + 2, whose stripes end at other bytes.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::{Admin, Bucket};
+use proto::wire::change_request::Change;
+use proto::wire::request::Call;
+use proto::{ErrorCode, wire};
+use sim::checkers::recoding::salvage;
+use sim::world::cluster::{Cluster, PROFILE};
+use sim::world::oracle;
+use sim::world::plan::{NodePlan, Plan};
+use simhost::net::{Sent, Tap, Verdict};
+use simhost::{Death, SimEnv};
+
+use super::{scenario, small};
+
+const SECOND: Duration = Duration::from_secs(1);
+const STRIPE: usize = 4 << 16;
+
+/// Three racks with one node of two disks.
+fn plan(disk_bytes: u64) -> Plan {
+    let mut plan = Plan::bench(5);
+    plan.racks = vec![vec![NodePlan { disks: vec![disk_bytes; 2] }]; 3];
+    plan.tunables.page_max = 2;
+    plan
+}
+
+fn content(size: usize) -> Bytes {
+    (0..251).cycle().take(size).collect()
+}
+
+/// Puts objects whose keys are their sizes.
+async fn fill(cluster: &Cluster, sizes: impl IntoIterator<Item = usize>) -> Bucket<SimEnv> {
+    let bucket = small::bucket(cluster).await;
+    for size in sizes {
+        bucket.put(&size.to_string().parse().unwrap(), content(size), Default::default()).await.unwrap();
+    }
+    bucket
+}
+
+async fn begin(cluster: &Cluster) -> Admin<SimEnv> {
+    let admin = cluster.admin().await.unwrap();
+    admin
+        .create_profile(wire::CreateProfile { name: "other".into(), k: 3, ..cluster.profile() })
+        .await
+        .unwrap();
+    let order = wire::Recode { from: PROFILE.into(), to: "other".into(), ..Default::default() };
+    admin.request_change(Change::Recode(order)).await.unwrap();
+    admin
+}
+
+/// Waits until the task waits with these words. With `backs_up`, operators keep only the newest backup meanwhile.
+async fn waits(cluster: &Cluster, words: &str, backs_up: bool) -> wire::Task {
+    let admin = cluster.admin().await.unwrap();
+    let mut listed = wire::ListTasksReply::default();
+    for _ in 0..400 {
+        cluster.world.sleep(SECOND / 4).await;
+        if backs_up {
+            admin
+                .note_kept_backups(wire::NoteKeptBackups { place: "here".into(), oldest_index: u64::MAX })
+                .await
+                .unwrap();
+        }
+        listed = admin.tasks().await.unwrap();
+        if listed.paces.iter().any(|pace| pace.stuck.contains(words)) {
+            return listed.tasks.remove(0);
+        }
+    }
+    unreachable!("the task does not wait with {words:?}: {listed:?}");
+}
+
+fn old_shards(cluster: &Cluster) -> usize {
+    oracle::disks(cluster)
+        .by_uuid
+        .values()
+        .flat_map(|disk| disk.shards.keys())
+        .filter(|it| !it.extent.is_of_recoding())
+        .count()
+}
+
+/// The old shards wait for a backup and for each voter. A get that began before the recoding goes on in the middle of a new stripe.
+/// Bare disks have all objects at each step, and a proof names the object of a new extent.
+#[test]
+fn a_profile_is_emptied_and_removed() {
+    scenario(plan(64 << 20), async |cluster, world| {
+        let sizes = [5_000, STRIPE, 3 * STRIPE + 1, 14 * STRIPE + 7];
+        let bucket = fill(cluster, sizes).await;
+        let saved = || salvage(&oracle::latest(cluster).unwrap(), &oracle::disks(cluster)).unwrap();
+        let mut stream =
+            bucket.get(&sizes[3].to_string().parse().unwrap(), Default::default()).await.unwrap();
+        let mut read = stream.next().await.unwrap().unwrap().to_vec();
+        let before = old_shards(cluster);
+        let admin = begin(cluster).await;
+        assert_eq!(waits(cluster, "has made a backup", false).await.slots_done, 4);
+        super::leader_and_followers(cluster).1[0].process.kill(Death::Process, 20 * SECOND);
+        world.sleep(5 * SECOND).await;
+        waits(cluster, "has to confirm", true).await;
+        assert_eq!((old_shards(cluster), saved()), (before, 4));
+
+        waits(cluster, "running puts", true).await;
+        world.sleep(15 * SECOND).await;
+        assert_eq!((old_shards(cluster), saved()), (0, 4));
+        while let Some(piece) = stream.next().await.unwrap() {
+            read.extend_from_slice(&piece);
+        }
+        assert!(read == content(sizes[3]));
+
+        let name = PROFILE.parse().unwrap();
+        assert_eq!(admin.delete_profile(&name).await.unwrap_err().code(), Some(ErrorCode::NotEmpty));
+        for _ in 0..2 {
+            sim::faults::leap(cluster);
+            world.sleep(10 * SECOND).await;
+        }
+        admin.delete_profile(&name).await.unwrap();
+
+        cluster.nodes()[0].process.kill(Death::Process, 600 * SECOND);
+        let env = world.add_host("prover", "operator/bob".parse().unwrap()).boot();
+        let options = proof::Options { recoding: Some(1), ..Default::default() };
+        let report =
+            proof::Prover::new(env, cluster.meta_addresses(), options).run(&|_| {}).await.unwrap().report;
+        assert_eq!(report.recoding.map(|done| done.extents), Some(4));
+        assert!(
+            !report.findings.is_empty() && report.findings.iter().all(|it| it.objects.len() == 1),
+            "{:?}",
+            report.findings
+        );
+    });
+}
+
+/// The old and the new shards do not fit at once. The task stops at 75 %, puts go on, and the release makes room for the rest.
+#[test]
+fn a_recoding_waits_for_room() {
+    scenario(plan(16 << 20), async |cluster, world| {
+        fill(cluster, (0..48).map(|number| 2 * STRIPE - number)).await;
+        world.sleep(3 * SECOND).await;
+        let admin = begin(cluster).await;
+        world.sleep(20 * SECOND).await;
+        let task = waits(cluster, "no room below 75 %", false).await;
+        assert!((1..48).contains(&task.slots_done), "{task:?}");
+        for report in admin.status().await.unwrap().disks.iter().flat_map(|disk| &disk.report) {
+            assert!(placement::DiskSpace::of(report, 95).percent() < 80, "{report:?}");
+        }
+        fill(cluster, [STRIPE]).await;
+        assert_eq!(waits(cluster, "running puts", true).await.slots_done, 48);
+    });
+}
+
+/// Writers exchange their first two stripes, while this is true.
+struct FaultyWriter(Mutex<bool>);
+
+impl Tap for FaultyWriter {
+    fn message(&self, sent: Sent<'_>) -> Verdict {
+        let change = || {
+            let mut request: wire::Request =
+                proto::frame::decode(sent.bytes.slice(proto::frame::LENGTH_BYTES.min(sent.bytes.len())..))
+                    .ok()?;
+            let Some(Call::WriteShard(write)) = &mut request.call else { return None };
+            write.shard.as_mut()?.stripe ^= 1;
+            proto::frame::encode(&request).ok()
+        };
+        let is_due = sent.opener && sent.index == 0 && *self.0.lock().unwrap();
+        is_due.then(change).flatten().map_or(Verdict::Pass, Verdict::Replace)
+    }
+}
+
+/// New shards with valid checksums, digests and parity, but with the bytes of another stripe, replace nothing.
+#[test]
+fn the_second_node_rejects_wrong_bytes() {
+    scenario(plan(64 << 20), async |cluster, world| {
+        fill(cluster, [6 << 16]).await;
+        let writer = Arc::new(FaultyWriter(true.into()));
+        world.network().set_tap(Some(writer.clone()));
+        begin(cluster).await;
+        assert_eq!(waits(cluster, "does not have the content", true).await.slots_done, 0);
+        *writer.0.lock().unwrap() = false;
+        assert_eq!(waits(cluster, "running puts", true).await.slots_done, 1);
+    });
+}
