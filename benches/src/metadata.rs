@@ -13,12 +13,13 @@ use bytes::Bytes;
 use codec::Crc32c;
 use env::{Kv, Kvs};
 use meta::state::db::tables;
-use meta::state::objects::list;
+use meta::state::objects::{get, list};
 use meta::state::objects::open_put::{OpenOptions, Opened, open_put};
 use meta::state::{MetaState, Pending};
 use os::kv::{OsKv, OsKvs};
 use proto::limits::{LIST_PAGE_MAX, PARTS_MAX};
-use proto::wire::{self, command::Action, outcome::Outcome};
+use proto::prost::Message;
+use proto::wire::{self, change_request::Change, command::Action, outcome::Outcome};
 use proto::{CommandId, ExtentId, Level, Timestamp};
 
 /// Commands that are written at once, as a busy server does.
@@ -94,18 +95,7 @@ impl State {
                 disks: vec![disk],
             }))?;
         }
-        let command_id = self.id();
-        self.apply(Action::CreateProfile(wire::CreateProfile {
-            name: "rs-2-1".into(),
-            k: 2,
-            m: 1,
-            shard_bytes: 1 << 16,
-            failure_domain: wire::Domain::Rack.into(),
-            min_durable: 2,
-            slots_per_disk: 30,
-            command_id,
-            ..Default::default()
-        }))?;
+        self.create_profile("rs-2-1")?;
         let command_id = self.id();
         self.apply(Action::CreateTenant(wire::CreateTenant { tenant: TENANT.into(), command_id }))?;
         for bucket in BUCKETS {
@@ -127,6 +117,84 @@ impl State {
             ..Default::default()
         }))?;
         Ok(())
+    }
+
+    fn create_profile(&mut self, name: &str) -> anyhow::Result<Outcome> {
+        self.apply(Action::CreateProfile(wire::CreateProfile {
+            name: name.into(),
+            k: 2,
+            m: 1,
+            shard_bytes: 1 << 16,
+            failure_domain: wire::Domain::Rack.into(),
+            min_durable: 2,
+            slots_per_disk: 30,
+            command_id: self.id(),
+            ..Default::default()
+        }))
+    }
+
+    /// A group for large objects of the first bucket.
+    fn open_put(&self) -> anyhow::Result<wire::Placement> {
+        let open = wire::OpenPut { tenant: TENANT.into(), bucket: BUCKETS[0].into(), bytes_hint: 5 << 20, ..Default::default() };
+        let (tried, full_disks) = (BTreeSet::new(), BTreeSet::new());
+        let options = OpenOptions { spread: 0, now: Timestamp::from_millis(NOW_MS), tried: &tried, full_disks: &full_disks };
+        let Ok(Opened::Granted(reply)) = open_put(&self.state, &open, options) else { bail!("no group takes the put") };
+        reply.groups.into_iter().next().context("no group")
+    }
+
+    /// Commits objects of one extent, whose keys are the numbers below `count`.
+    pub fn put_large(&mut self, count: u64) -> anyhow::Result<()> {
+        let wire::Placement { group, epoch, .. } = self.open_put()?;
+        for number in 0..count {
+            let id = ExtentId::new(Timestamp::from_millis(NOW_MS), number.into()).to_wire();
+            self.apply(Action::CommitObject(wire::CommitObject {
+                tenant: TENANT.into(),
+                bucket: BUCKETS[0].into(),
+                key: number.to_string().into(),
+                command_id: self.id(),
+                size: 5 << 20,
+                extents: vec![wire::Extent { id, group, epoch, length: 5 << 20, missing: 0 }],
+                ..Default::default()
+            }))?;
+        }
+        self.write()
+    }
+
+    /// Locates one of these objects.
+    pub fn get(&self, number: u64) -> anyhow::Result<wire::GetObjectReply> {
+        let ask = wire::GetObject { tenant: TENANT.into(), bucket: BUCKETS[0].into(), key: number.to_string().into(), ..Default::default() };
+        get::get_object(&self.state, &self.kv, &ask).map_err(|error| anyhow::anyhow!("{error:?}"))
+    }
+
+    /// Forwards these objects to extents of another profile. The state machine reads only the names in signatures.
+    pub fn recode(&mut self, count: u64) -> anyhow::Result<()> {
+        let signature = |identity: &str| wire::Signature {
+            holder: Some(wire::Holder { identity: identity.into(), serial: identity.to_owned().into() }),
+            certificate_end_ms: u64::MAX,
+            ..Default::default()
+        };
+        let to = "other";
+        self.create_profile(to)?;
+        let order = wire::Recode { from: "rs-2-1".into(), to: to.into(), ..Default::default() };
+        let request = wire::ChangeRequest { id: self.id(), change: Some(Change::Recode(order)) }.encode_to_vec().into();
+        self.apply(Action::SignChange(wire::SignChange { request, signature: Some(signature("operator/alice")) }))?;
+        let task = self.state.tasks().all().last().context("no task")?.id;
+        let set = wire::SetBucketProfile { tenant: TENANT.into(), bucket: BUCKETS[0].into(), profile: to.into(), command_id: self.id() };
+        self.apply(Action::SetBucketProfile(set))?;
+        let target = self.open_put()?;
+        for number in 0..count {
+            let mut found = self.get(number)?;
+            let wire::Extent { id, group, length, .. } = found.extents.pop().context("no extent")?;
+            let successor = ExtentId::of_recoding(Timestamp::from_millis(NOW_MS), number.into()).to_wire();
+            let swap = wire::Swap {
+                old: Some(wire::ExtentRef { id, group, length }),
+                new: vec![wire::ExtentRef { id: successor, group: target.group, length }],
+            };
+            let groups = found.placements.iter().chain([&target]).map(Into::into).collect();
+            let swaps = wire::Swaps { task, groups, swaps: vec![swap] }.encode_to_vec().into();
+            self.apply(Action::SwapExtents(wire::SwapExtents { swaps, signatures: ["node/1", "node/2"].map(signature).into() }))?;
+        }
+        self.write()
     }
 
     /// Commits an object of 100 bytes.
@@ -180,20 +248,8 @@ impl State {
             command_id: upload.clone(),
             ..Default::default()
         }))?;
-        let open = wire::OpenPut {
-            tenant: tenant.clone(),
-            bucket: bucket.clone(),
-            bytes_hint: 5 << 20,
-            ..Default::default()
-        };
         let now = Timestamp::from_millis(NOW_MS);
-        let (tried, full_disks) = (BTreeSet::new(), BTreeSet::new());
-        let options = OpenOptions { spread: 0, now, tried: &tried, full_disks: &full_disks };
-        let Ok(Opened::Granted(reply)) = open_put(&self.state, &open, options) else {
-            bail!("no group takes the parts")
-        };
-        let placement = reply.groups.first().context("no group")?;
-        let (group, epoch) = (placement.group, placement.epoch);
+        let wire::Placement { group, epoch, .. } = self.open_put()?;
         let mut parts = Vec::new();
         for number in 1..=PARTS_MAX {
             let id = ExtentId::new(now, u128::from(number)).to_wire();

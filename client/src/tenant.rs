@@ -34,7 +34,7 @@ impl<E: Env> Tenant<E> {
     }
 
     /// Creates a bucket whose objects are coded by `profile`. The call succeeds if the bucket exists already
-    /// with this profile. If the future is dropped, the bucket may or may not have been created.
+    /// with this profile, or if an operator has changed it from this one. If the future is dropped, the bucket may or may not have been created.
     ///
     /// # Errors
     ///

@@ -168,6 +168,13 @@ class Customer:
     def has_alarm(self):
         return any("MASS_DELETION" in line and self.name in line for line in self.site.ctl("health", None).splitlines())
 
+    def recode(self, extents, **options):
+        self.site.recode(f"--tenant {self.name} --bucket share", extents, **options)
+
+    def profile(self):
+        [bucket] = self.site.json(f"--tenant {self.name} bucket ls")
+        return bucket["profile"]
+
     def erase(self, options=""):
         self.site.with_approval(f"tenant erase {self.name} {options}")
 
@@ -341,6 +348,16 @@ class Undelete(Way):
         self.assertRegex(customer.ctl("tenant erase TENANT --dry-run"), "content of 2 versions")
         customer.ctl("tenant erase TENANT --removed --dry-run", FAILED)
 
+    def test_recoding(self):
+        customer = Customer(self.main, "recoding")
+        customer.put_all()
+        customer.delete("a")
+        self.main.prepare_to_recode()
+        customer.recode(extents=3)
+        customer.delete("b")
+        customer.ctl("undelete share/ --yes")
+        self.assertEqual([customer.read(key) for key in KEYS], [OLD] * 3)
+
 
 class Restore(Way):
     def restore(self, customer, time, options="", status=0):
@@ -472,6 +489,18 @@ class Restore(Way):
         self.assertNotIn(removed.key[0], customer.ctl("s3 key ls"))
         self.assertRegex(customer.ctl("tenant erase TENANT --dry-run"), "content of 1 version")
         customer.ctl("tenant erase TENANT --removed --dry-run", FAILED)
+
+    def test_recoding(self):
+        customer = Customer(self.main, "recoding", has_lock=True)
+        lock = retention("GOVERNANCE", 9)
+        version = customer.put("a", **lock, **ENCRYPTED)
+        before = moment()
+        customer.destroy("a", version)
+        customer.ctl("freeze TENANT")
+        self.main.prepare_to_recode()
+        customer.recode(extents=1)
+        self.restore(customer, before)
+        self.assertEqual((customer.read("a"), customer.versions(), customer.lock("a"), customer.profile()), (OLD, [version], lock, "wide"))
 
 
 class VaultRestore(Way):
@@ -621,6 +650,18 @@ class VaultRestore(Way):
         self.assertEqual(customer.read("a"), OLD)
         self.assertRegex(customer.ctl("tenant erase TENANT --dry-run"), "content of 2 versions")
         customer.ctl("tenant erase TENANT --removed --dry-run", FAILED)
+
+    def test_recoding(self):
+        customer = Customer(self.main, "recoding")
+        customer.put("a")
+        self.second.pull()
+        customer.put("b", **ENCRYPTED)
+        self.main.prepare_to_recode()
+        customer.recode(extents=2)
+        self.second.pull()
+        customer.delete("a", "b")
+        self.restore(customer)
+        self.assertEqual(([customer.read(key) for key in "ab"], customer.profile()), ([OLD, OLD], "wide"))
 
 
 class TakeOver(SharedDisaster):
@@ -791,6 +832,19 @@ class TakeOver(SharedDisaster):
         self.assertEqual(error_of(former.keys), "InvalidAccessKeyId")
         for name in ["beaune", "autun"]:
             self.assertRegex(self.earlier_plan, f"tenant {name} was removed.*returns")
+
+    @in_stages
+    def test_recoding(self):
+        customer = Customer(self.main, "recoding")
+        customer.put_all()
+        yield
+        self.second.prepare_to_recode()
+        self.assertIn("vault follow", self.second.ctl(f"recode --from {self.second.profile} --to wide --dry-run", FAILED))
+        self.second.with_approval("vault follow --profile wide")
+        self.second.recode(f"--from {self.second.profile}", extents=3)
+        yield
+        customer.move_to(self.second)
+        self.assertEqual(([customer.read(key) for key in KEYS], customer.profile()), ([OLD] * 3, "wide"))
 
 
 class Salvage(SharedDisaster):
@@ -966,6 +1020,21 @@ class Salvage(SharedDisaster):
         later.ctl("salvage --yes")
         self.assertEqual(later.read("a"), OLD)
 
+    @in_stages
+    def test_recoding(self):
+        customer = Customer(self.main, "recoding")
+        customer.enable_versioning()
+        customer.put("a")
+        self.main.prepare_to_recode()
+        yield
+        customer.put("b")
+        customer.recode(extents=2, release=False)
+        customer.put("c")
+        yield
+        self.assertIn("recoded  2 extents", self.restore_plan)
+        customer.ctl("salvage --yes")
+        self.assertEqual(([customer.history(key) for key in KEYS], customer.profile()), ([[OLD]] * 3, self.main.profile))
+
 
 class Import(Way):
     """The source is the gateway of the second site."""
@@ -1097,3 +1166,14 @@ class Import(Way):
         self.copy(customer)
         customer.erase("--removed")
         self.assertEqual(customer.read("a"), OLD)
+
+    def test_recoding(self):
+        self.source("recoding").put_all()
+        customer = Customer(self.main, "recoding")
+        customer.enable_versioning()
+        self.copy(customer)
+        versions = customer.versions()
+        self.main.prepare_to_recode()
+        customer.recode(extents=3)
+        self.copy(customer)
+        self.assertEqual((customer.versions(), customer.read("a")), (versions, OLD))

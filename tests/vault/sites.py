@@ -14,7 +14,7 @@ import tempfile
 import time
 import unittest
 
-META, NODE, GATEWAY = 7101, 7102, 7103
+META, NODE, GATEWAY, SECOND_NODE = 7101, 7102, 7103, 7104
 TENANT = "dijon"
 # Only a test that fails waits this long.
 DEADLINE_S = 180
@@ -128,17 +128,40 @@ class Site:
         self.grant("operator", "alice", "alice")
         self.grant("operator", "bob", "bob")
         meta = f"{self.host}:{META}"
-        node = f'[node]\nid = 1\nsite = "{self.name}"\nrack = "a"\nlisten = "{self.host}:{NODE}"\nmetas = ["{meta}"]\n'
-        node += 'data = "node"\nonly_mounted = false\n'
-        for disk in [f"disk-{number}" for number in range(self.data_shards + 1)]:
-            (self.dir / disk).mkdir()
-            node += f'[[node.disk]]\nname = "{disk}"\npath = "{disk}"\ncapacity = "{capacity}"\n'
-        (self.dir / "node.toml").write_text(node + self.issue("node", 1, "certs"))
         (self.dir / "meta.toml").write_text(f'[meta]\nid = 1\nlisten = "{meta}"\ndata = "meta"\n{self.issue("meta", 1, "certs")}')
         self.start("meta", "cadoled meta --config meta.toml")
         self.ctl(f"meta bootstrap 1={meta}")
-        self.start("node", "cadoled node --config node.toml")
+        self.add_node(1, "node", NODE, [f"disk-{number}" for number in range(self.data_shards + 1)], capacity)
         self.retry(f"profile create {self.profile} --k {self.data_shards} --m 1 --shard 256KiB --failure-domain disk")
+
+    def add_node(self, number, name, port, disks, capacity="1GiB"):
+        node = f'[node]\nid = {number}\nsite = "{self.name}"\nrack = "a"\nlisten = "{self.host}:{port}"\nmetas = ["{self.host}:{META}"]\n'
+        node += f'data = "{name}"\nonly_mounted = false\n'
+        for disk in disks:
+            (self.dir / disk).mkdir()
+            node += f'[[node.disk]]\nname = "{disk}"\npath = "{disk}"\ncapacity = "{capacity}"\n'
+        (self.dir / f"{name}.toml").write_text(node + self.issue("node", number, "certs"))
+        self.start(name, f"cadoled node --config {name}.toml")
+
+    def prepare_to_recode(self):
+        """Adds the second node that a recoding needs, and the profile `wide`."""
+        self.add_node(2, "second-node", SECOND_NODE, ["second-disk"])
+        self.retry(f"profile create wide --k {self.data_shards + 1} --m 1 --shard 256KiB --failure-domain disk")
+
+    def recode(self, data, extents, release=True):
+        """Waits until at least this many extents have the profile `wide`, and their old shards are released."""
+        line = f"recode {data} --to wide --keep-old 0s --no-wait --yes"
+        if self.run(f"clusterctl --config alice.toml {line}", None).returncode == NEEDS_APPROVAL:
+            self.approve()
+        number = self.json(line)["task"]["id"]
+        task = lambda: self.json(f"task show {number}")
+        eventually("the old shards wait for a backup", lambda: "backup" in (task()["stuck"] or ""))
+        assert task()["slots_done"] >= extents
+        if release:
+            (self.dir / "recoded").mkdir()
+            self.ctl("meta backup-key recoded.key")
+            self.ctl("meta backup recoded --key-file recoded.key")
+            eventually("the old shards are released", lambda: not task()["recode"]["kept_bytes"])
 
     def retry(self, line):
         eventually(f"`{line}` succeeds", lambda: self.run(f"clusterctl --config alice.toml {line}", None).returncode == 0)
@@ -147,6 +170,8 @@ class Site:
         self.kill()
         for daemon in ["meta", "node"]:
             self.start(daemon, f"cadoled {daemon} --config {daemon}.toml")
+        if (self.dir / "second-node.toml").exists():
+            self.start("second-node", "cadoled node --config second-node.toml")
         self.retry("tenant ls")
 
     def start_gateway(self, sealing_key):

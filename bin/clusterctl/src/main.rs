@@ -346,7 +346,7 @@ enum TaskCommand {
         /// Id of the task.
         id: u32,
     },
-    /// Cancel. Slots that have moved stay on their new disks, and drained disks return to service.
+    /// Cancel. Slots that have moved stay on their new disks, recoded data keeps its new code, and drained disks return to service.
     Cancel {
         /// Id of the task.
         id: u32,
@@ -460,7 +460,7 @@ enum BucketCommand {
         #[arg(long)]
         profile: ProfileName,
     },
-    /// Set the profile of its new objects. Stored objects keep theirs.
+    /// Set the profile of its new objects. For stored objects, see `recode`.
     Set {
         /// Name of the bucket.
         name: BucketName,

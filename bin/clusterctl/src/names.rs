@@ -85,7 +85,7 @@ pub(crate) async fn create_bucket(
     profile: &ProfileName,
 ) -> anyhow::Result<()> {
     let bucket = session.tenant().await?.create_bucket(name, profile).await?;
-    session.format.print(&bucket_json(&bucket), || format!("bucket {name} exists, with profile {profile}"));
+    session.format.print(&bucket_json(&bucket), || format!("bucket {name} exists, with profile {}", bucket.profile));
     Ok(())
 }
 
@@ -102,7 +102,7 @@ pub(crate) async fn set_bucket_profile(
     let tenant = session.tenant().await?;
     session.admin().await?.set_bucket_profile(tenant.name(), name, profile).await?;
     session.format.print(&json!({ "name": name.as_str(), "profile": profile.as_str() }), || {
-        format!("new objects of bucket {name} get profile {profile}; stored objects keep theirs")
+        format!("new objects of bucket {name} get profile {profile}; stored objects keep theirs until `clusterctl recode`")
     });
     Ok(())
 }

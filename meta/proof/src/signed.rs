@@ -6,9 +6,10 @@ use proto::{InvalidInput, wire};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::report::Report;
+use crate::report::{OwnerKind, Report};
 
-const FORMAT: &str = "cadole proof 1";
+/// The second format adds recodings.
+const FORMATS: [&str; 2] = ["cadole proof 1", "cadole proof 2"];
 
 /// A report with the signature of the operator who made it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,11 +34,17 @@ struct Signature {
 }
 
 impl Report {
+    /// The oldest format that can hold the report, so that older programs verify as many reports as possible.
+    fn format(&self) -> &'static str {
+        let mut owners = self.findings.iter().flat_map(|finding| &finding.objects);
+        FORMATS[usize::from(self.recoding.is_some() || owners.any(|owner| owner.kind == OwnerKind::Recoded))]
+    }
+
     /// The bytes that are signed. Their beginning differs from those of statements and of TLS handshakes.
     pub fn signed_bytes(&self) -> Vec<u8> {
         let mut value = json!(self);
         value.sort_all_objects();
-        format!("{FORMAT}\0{value}").into_bytes()
+        format!("{}\0{value}", self.format()).into_bytes()
     }
 }
 
@@ -52,7 +59,7 @@ impl SignedReport {
             scheme: signature.scheme,
             value: hex(&signature.value),
         };
-        Self { format: FORMAT.to_owned(), report, signature }
+        Self { format: report.format().to_owned(), report, signature }
     }
 
     /// Parses a file. Unknown and repeated fields are refused, since the signature would not cover them.
@@ -63,15 +70,19 @@ impl SignedReport {
     pub fn parse(text: &str) -> Result<Self, InvalidInput> {
         let invalid = |error| InvalidInput::new(format!("it is not a whole, unchanged report: {error}"));
         match serde_json::from_str::<Value>(text).map_err(invalid)?.get("format").and_then(Value::as_str) {
-            Some(FORMAT) => {}
+            Some(known) if FORMATS.contains(&known) => {}
             Some(other) => {
                 return Err(InvalidInput::new(format!(
-                    "its format is {other:?}, and this version reads only {FORMAT:?}"
+                    "its format is {other:?}, and this version reads only {FORMATS:?}"
                 )));
             }
             None => return Err(InvalidInput::new("it is not a report of `clusterctl prove`")),
         }
-        serde_json::from_str(text).map_err(invalid)
+        let signed: Self = serde_json::from_str(text).map_err(invalid)?;
+        if signed.format != signed.report.format() {
+            return Err(InvalidInput::new("it is not an unchanged report: its format does not fit its fields"));
+        }
+        Ok(signed)
     }
 
     /// The signature of [`Report::signed_bytes`].
@@ -126,13 +137,22 @@ mod tests {
         assert_eq!(json!(written).to_string(), file());
     }
 
+    #[test]
+    fn golden_bytes_with_a_recoding() {
+        let recoding = r#"null,"recoding":{"began_ms":1,"bytes":2,"ended_ms":3,"extents":4,"order":"o","remark":"","task":5}"#;
+        let parsed = SignedReport::parse(&file().replace("null", recoding).replace("proof 1", "proof 2")).unwrap();
+        assert_eq!(parsed.report.signed_bytes(), format!("cadole proof 2\0{}", REPORT.replace("null", recoding)).as_bytes());
+    }
+
     /// A file cannot carry claims that its signature does not cover.
     #[test]
     fn additions_and_other_formats_are_refused() {
         for (from, to, error) in [
             (r#""began_ms""#, r#""verdict":"passed","began_ms""#, "duplicate field"),
             (r#""began_ms""#, r#""note":1,"began_ms""#, "unknown field"),
-            ("proof 1", "proof 2", "this version reads only"),
+            ("proof 1", "proof 3", "this version reads only"),
+("proof 1", "proof 2", "does not fit"),
+("noncurrent", "recoded", "does not fit"),
             ("format", "other", "not a report"),
         ] {
             let refusal = SignedReport::parse(&file().replace(from, to)).unwrap_err().to_string();

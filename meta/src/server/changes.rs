@@ -96,8 +96,9 @@ impl<E: DaemonEnv> ServerState<E> {
         if let Action::AddAccessKey(wire::AddAccessKey { key: Some(key), .. }) = &mut action {
             *key = std::mem::take(key).into_new();
         }
+        // Services create their buckets at each start, and a change of profile must not stop them.
         if let Action::CreateBucket(create) = &mut action
-            && create.profile.is_empty()
+            && (create.profile.is_empty() || self.read_local(|state| state.names_former_profile(create)))
         {
             self.raft.linearize().await?;
             create.profile =

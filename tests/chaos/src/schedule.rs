@@ -41,6 +41,7 @@ pub(crate) enum Kind {
     Maintenance,
     Drain,
     Rebalance,
+    Recode,
     ReplaceDisk,
     ReplaceMeta,
     Restore,
@@ -159,7 +160,7 @@ impl Schedule {
             }
             Kind::DataHangs => vec![Leader, Leader, meta, Metas],
             Kind::ReplaceMeta => vec![Leader, meta],
-            Kind::Rebalance => vec![Nodes],
+            Kind::Rebalance | Kind::Recode => vec![Nodes],
             Kind::Restore => vec![Metas],
             Kind::Upgrade => vec![All],
         };

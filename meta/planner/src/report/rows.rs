@@ -124,7 +124,7 @@ fn gain(gain: Option<Gain>, language: Language) -> Vec<Cell> {
             gain.map(|gain| language.size(gain.room_bytes)),
         ),
         (
-            language.pick("saving on today's data", "gain sur les données actuelles"),
+            language.pick("space that recode would free", "espace libéré par recode"),
             gain.map(|gain| signed(gain.freed_bytes)),
         ),
     ]

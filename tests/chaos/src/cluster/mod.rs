@@ -23,6 +23,8 @@ pub(crate) use machine::{Machine, Role};
 pub(crate) use setup::{GRACE, GUEST, SECRET, TENANT, VALIDITY, access_key};
 pub(crate) use volume::Volume;
 
+/// The first profile, and the one of recodings.
+pub(crate) const PROFILES: [&str; 2] = ["rs-4-2", "rs-3-2"];
 /// The longest time for healing, or for a command. It is generous, since no verdict may depend on the machine's speed.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(240);
 
@@ -99,11 +101,18 @@ impl Cluster {
             .map_err(|error| Promise::PROCEDURES.broken(format!("the rotation: {error:#}")).into())
     }
 
+    fn admin(&self) -> anyhow::Result<client::Admin<os::Host>> {
+        Ok(self.operator.get().context("the cluster is not founded")?.admin())
+    }
+
     pub(crate) fn status(&self) -> anyhow::Result<wire::GetStatusReply> {
-        let operator = self.operator.get().context("the cluster is not founded")?;
-        let status = self.runtime.block_on(operator.admin().status())?;
+        let status = self.runtime.block_on(self.admin()?.status())?;
         self.leader.store(status.leader_id, Ordering::SeqCst);
         Ok(status)
+    }
+
+    pub(crate) fn tasks(&self) -> anyhow::Result<wire::ListTasksReply> {
+        Ok(self.runtime.block_on(self.admin()?.tasks())?)
     }
 
     /// Waits until all daemons and disks answer, and no shard is missing or misplaced.

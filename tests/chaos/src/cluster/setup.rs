@@ -12,7 +12,7 @@ use os::{CredentialPaths, Credentials, Host, HostOptions};
 use proto::{Identity, wire};
 use tokio::runtime::Handle;
 
-use super::{Cluster, DEADLINE, Machine, Role, disks, network};
+use super::{PROFILES, Cluster, DEADLINE, Machine, Role, disks, network};
 use crate::journal::Journal;
 use crate::schedule::{DISKS, GATEWAYS, METAS, NODES, RACKS};
 use crate::system::{retry, run, words};
@@ -102,6 +102,10 @@ impl Cluster {
         Ok(has_gateways)
     }
 
+    pub(crate) fn create_profile(&self, name: &str) -> anyhow::Result<()> {
+        retry(DEADLINE, || Ok(self.runtime.block_on(self.admin()?.create_profile(profile(name)))?)).map(drop)
+    }
+
     /// Starts the metadata servers and the nodes, and creates the profile, the tenants and their buckets.
     pub(crate) fn found(&self) -> anyhow::Result<()> {
         let metas: Vec<&Machine> = self.of(Role::Meta).take(METAS).collect();
@@ -127,7 +131,7 @@ impl Cluster {
             metas.iter().map(|meta| format!("{}={}", meta.id(), meta.address())).collect();
         self.operate(&format!("meta bootstrap {}", members.join(" ")))?;
         let operator = self.connect("operator/monitor", Duration::from_secs(2))?;
-        let admin = self.operator.get_or_init(|| operator).admin();
+        self.operator.get_or_init(|| operator);
         retry(DEADLINE, || {
             ensure!(disks(&self.status()?).count() == NODES * DISKS, "not all disks have registered");
             Ok(())
@@ -139,7 +143,7 @@ impl Cluster {
             })?;
         }
         self.wait_until_whole()?;
-        retry(DEADLINE, || Ok(self.runtime.block_on(admin.create_profile(profile()))?))?;
+        self.create_profile(PROFILES[0])?;
         for (tenant, buckets) in [(TENANT, &["plain", "versioned", "salvaged"][..]), (GUEST, &["files"])] {
             self.operate(&format!("tenant create {tenant}"))?;
             for bucket in buckets {
@@ -234,10 +238,10 @@ impl Cluster {
 }
 
 /// With small shards and few groups, a light load has objects of several stripes, and objects in each slot.
-fn profile() -> wire::CreateProfile {
+fn profile(name: &str) -> wire::CreateProfile {
     wire::CreateProfile {
-        name: "rs-4-2".to_owned(),
-        k: 4,
+        name: name.to_owned(),
+        k: if name == PROFILES[0] { 4 } else { 3 },
         m: 2,
         shard_bytes: 64 << 10,
         failure_domain: wire::Domain::Rack.into(),

@@ -72,6 +72,7 @@ impl<'a> Injection<'a> {
             Kind::Maintenance => self.maintain(),
             Kind::Drain => self.drain(),
             Kind::Rebalance => self.rebalance(),
+            Kind::Recode => self.recode(),
             Kind::ReplaceMeta => self.replace_meta(),
             Kind::Restore => self.restore(),
             Kind::Upgrade => self.upgrade(),

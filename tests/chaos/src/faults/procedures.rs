@@ -11,7 +11,7 @@ use proto::wire;
 use rustix::process::Signal;
 
 use super::Injection;
-use crate::cluster::{DEADLINE, GRACE, Machine, Role, Volume, disks};
+use crate::cluster::{DEADLINE, GRACE, Machine, PROFILES, Role, Volume, disks};
 use crate::journal::Promise;
 use crate::schedule::{DISKS, Kind};
 use crate::system::retry;
@@ -110,6 +110,29 @@ impl Injection<'_> {
     pub(super) fn rebalance(&self) -> anyhow::Result<()> {
         self.begin("");
         self.cluster.operate("rebalance --yes")
+    }
+
+    /// Recodes all data to the other of two profiles. The task would then wait two hours for running puts, so it is cancelled.
+    pub(super) fn recode(&self) -> anyhow::Result<()> {
+        let cluster = self.cluster;
+        let tasks = || retry(DEADLINE, || cluster.tasks());
+        let has_second = tasks()?.tasks.iter().filter_map(wire::Task::recode).next_back().is_some_and(|last| last.to == PROFILES[1]);
+        let [from, to] = [has_second, !has_second].map(|second| PROFILES[usize::from(second)]);
+        self.begin(&format!(", to {to}"));
+        cluster.create_profile(to)?;
+        cluster.operate(&format!("recode --from {from} --to {to} --keep-old 0s --yes --no-wait"))?;
+        let task = tasks()?.tasks.into_iter().rfind(|task| task.recoding.is_some()).context("the task is missing")?;
+        fs::create_dir_all(cluster.dir.join("backups"))?;
+        let is_done = || {
+            let reason = cluster.tasks()?.paces.into_iter().find(|pace| pace.id == task.id).unwrap_or_default().stuck;
+            if reason.contains("backup") {
+                cluster.clusterctl("meta backup backups --key-file backup.key --full-every 0s --keep 0s --yes")?;
+            }
+            ensure!(reason.contains("running puts"), Promise::PROCEDURES.broken(format!("the recoding does not end: {reason}")));
+            Ok(())
+        };
+        retry(2 * DEADLINE, is_done)?;
+        cluster.operate(&format!("task cancel {}", task.id))
     }
 
     /// Adds a server on the spare machine, and removes the victim, whose machine becomes the spare one.

@@ -71,6 +71,8 @@ async fn the_cluster_of_0_3_is_recoded() {
     })
     .await;
 
+    // A service still starts with the name of the old profile.
+    assert_eq!(ctl(&cluster, "bucket create files --profile rs-4-2")["profile"], "rs-8-3");
     read();
     let bucket = cluster.bucket().await;
     ledger.check(&bucket, "after the recoding").await;
