@@ -13,8 +13,8 @@ use bytes::Bytes;
 use codec::Crc32c;
 use env::{Kv, Kvs};
 use meta::state::db::tables;
-use meta::state::objects::{get, list};
 use meta::state::objects::open_put::{OpenOptions, Opened, open_put};
+use meta::state::objects::{get, list};
 use meta::state::{MetaState, Pending};
 use os::kv::{OsKv, OsKvs};
 use proto::limits::{LIST_PAGE_MAX, PARTS_MAX};
@@ -135,10 +135,22 @@ impl State {
 
     /// A group for large objects of the first bucket.
     fn open_put(&self) -> anyhow::Result<wire::Placement> {
-        let open = wire::OpenPut { tenant: TENANT.into(), bucket: BUCKETS[0].into(), bytes_hint: 5 << 20, ..Default::default() };
+        let open = wire::OpenPut {
+            tenant: TENANT.into(),
+            bucket: BUCKETS[0].into(),
+            bytes_hint: 5 << 20,
+            ..Default::default()
+        };
         let (tried, full_disks) = (BTreeSet::new(), BTreeSet::new());
-        let options = OpenOptions { spread: 0, now: Timestamp::from_millis(NOW_MS), tried: &tried, full_disks: &full_disks };
-        let Ok(Opened::Granted(reply)) = open_put(&self.state, &open, options) else { bail!("no group takes the put") };
+        let options = OpenOptions {
+            spread: 0,
+            now: Timestamp::from_millis(NOW_MS),
+            tried: &tried,
+            full_disks: &full_disks,
+        };
+        let Ok(Opened::Granted(reply)) = open_put(&self.state, &open, options) else {
+            bail!("no group takes the put")
+        };
         reply.groups.into_iter().next().context("no group")
     }
 
@@ -162,7 +174,12 @@ impl State {
 
     /// Locates one of these objects.
     pub fn get(&self, number: u64) -> anyhow::Result<wire::GetObjectReply> {
-        let ask = wire::GetObject { tenant: TENANT.into(), bucket: BUCKETS[0].into(), key: number.to_string().into(), ..Default::default() };
+        let ask = wire::GetObject {
+            tenant: TENANT.into(),
+            bucket: BUCKETS[0].into(),
+            key: number.to_string().into(),
+            ..Default::default()
+        };
         get::get_object(&self.state, &self.kv, &ask).map_err(|error| anyhow::anyhow!("{error:?}"))
     }
 
@@ -176,10 +193,19 @@ impl State {
         let to = "other";
         self.create_profile(to)?;
         let order = wire::Recode { from: "rs-2-1".into(), to: to.into(), ..Default::default() };
-        let request = wire::ChangeRequest { id: self.id(), change: Some(Change::Recode(order)) }.encode_to_vec().into();
-        self.apply(Action::SignChange(wire::SignChange { request, signature: Some(signature("operator/alice")) }))?;
+        let request =
+            wire::ChangeRequest { id: self.id(), change: Some(Change::Recode(order)) }.encode_to_vec().into();
+        self.apply(Action::SignChange(wire::SignChange {
+            request,
+            signature: Some(signature("operator/alice")),
+        }))?;
         let task = self.state.tasks().all().last().context("no task")?.id;
-        let set = wire::SetBucketProfile { tenant: TENANT.into(), bucket: BUCKETS[0].into(), profile: to.into(), command_id: self.id() };
+        let set = wire::SetBucketProfile {
+            tenant: TENANT.into(),
+            bucket: BUCKETS[0].into(),
+            profile: to.into(),
+            command_id: self.id(),
+        };
         self.apply(Action::SetBucketProfile(set))?;
         let target = self.open_put()?;
         for number in 0..count {
@@ -192,7 +218,10 @@ impl State {
             };
             let groups = found.placements.iter().chain([&target]).map(Into::into).collect();
             let swaps = wire::Swaps { task, groups, swaps: vec![swap] }.encode_to_vec().into();
-            self.apply(Action::SwapExtents(wire::SwapExtents { swaps, signatures: ["node/1", "node/2"].map(signature).into() }))?;
+            self.apply(Action::SwapExtents(wire::SwapExtents {
+                swaps,
+                signatures: ["node/1", "node/2"].map(signature).into(),
+            }))?;
         }
         self.write()
     }

@@ -85,7 +85,9 @@ pub(crate) async fn create_bucket(
     profile: &ProfileName,
 ) -> anyhow::Result<()> {
     let bucket = session.tenant().await?.create_bucket(name, profile).await?;
-    session.format.print(&bucket_json(&bucket), || format!("bucket {name} exists, with profile {}", bucket.profile));
+    session
+        .format
+        .print(&bucket_json(&bucket), || format!("bucket {name} exists, with profile {}", bucket.profile));
     Ok(())
 }
 

@@ -80,7 +80,9 @@ impl SignedReport {
         }
         let signed: Self = serde_json::from_str(text).map_err(invalid)?;
         if signed.format != signed.report.format() {
-            return Err(InvalidInput::new("it is not an unchanged report: its format does not fit its fields"));
+            return Err(InvalidInput::new(
+                "it is not an unchanged report: its format does not fit its fields",
+            ));
         }
         Ok(signed)
     }
@@ -140,8 +142,12 @@ mod tests {
     #[test]
     fn golden_bytes_with_a_recoding() {
         let recoding = r#"null,"recoding":{"began_ms":1,"bytes":2,"ended_ms":3,"extents":4,"order":"o","remark":"","task":5}"#;
-        let parsed = SignedReport::parse(&file().replace("null", recoding).replace("proof 1", "proof 2")).unwrap();
-        assert_eq!(parsed.report.signed_bytes(), format!("cadole proof 2\0{}", REPORT.replace("null", recoding)).as_bytes());
+        let parsed =
+            SignedReport::parse(&file().replace("null", recoding).replace("proof 1", "proof 2")).unwrap();
+        assert_eq!(
+            parsed.report.signed_bytes(),
+            format!("cadole proof 2\0{}", REPORT.replace("null", recoding)).as_bytes()
+        );
     }
 
     /// A file cannot carry claims that its signature does not cover.
@@ -151,8 +157,8 @@ mod tests {
             (r#""began_ms""#, r#""verdict":"passed","began_ms""#, "duplicate field"),
             (r#""began_ms""#, r#""note":1,"began_ms""#, "unknown field"),
             ("proof 1", "proof 3", "this version reads only"),
-("proof 1", "proof 2", "does not fit"),
-("noncurrent", "recoded", "does not fit"),
+            ("proof 1", "proof 2", "does not fit"),
+            ("noncurrent", "recoded", "does not fit"),
             ("format", "other", "not a report"),
         ] {
             let refusal = SignedReport::parse(&file().replace(from, to)).unwrap_err().to_string();

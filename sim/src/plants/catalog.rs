@@ -509,6 +509,24 @@ pub const ALL: &[Plant] = &[
         RECODING,
     ),
     plant(
+        "swap-misses-move",
+        "a swap is accepted although a slot of the new group has moved",
+        Mechanism::Reply(recode::swap_misses_move),
+        "small,storm-only,recode,move-slots=1000,keys=200,storm-s=15",
+    ),
+    plant(
+        "get-keeps-old-extents",
+        "a get does not plan again when its old extents are released",
+        Mechanism::Reply(recode::get_keeps_old_extents),
+        "small,recode,keys=60,storm-s=12,healing-s=90",
+    ),
+    plant(
+        "forwarding-unchecked",
+        "a follower takes the forwarding rows of a snapshot on trust",
+        Mechanism::Guard(DisabledGuard::SnapshotUnchecked),
+        "small,lying-meta,recode,lie=forged-forwarding,healing-s=60",
+    ),
+    plant(
         "swaps-unverified",
         "followers do not verify the signatures of nodes under a swap of extents",
         Mechanism::Guard(DisabledGuard::SwapsUnverified),

@@ -40,7 +40,7 @@ pub(super) async fn found(cluster: &Cluster) -> Result<(), client::Error> {
     Ok(())
 }
 
-/// Gives orders until the faults end. Any of them may fail.
+/// Gives orders until the faults end, and one afterwards. Any of them may fail.
 pub(super) async fn during_faults(cluster: &Cluster) {
     if !cluster.plan.has(FaultClass::Recode) {
         return;
@@ -51,13 +51,16 @@ pub(super) async fn during_faults(cluster: &Cluster) {
         return;
     };
     let mut profiles = [PROFILE, OTHER];
-    cluster.world.sleep(Duration::from_millis(draws.below(millis(cluster.plan.storm) / 2))).await;
-    while !cluster.faults.is_calm() {
+    cluster.world.sleep(Duration::from_millis(draws.below(millis(cluster.plan.storm) / 8))).await;
+    let mut is_calm = false;
+    while !is_calm {
+        cluster.world.sleep(PAUSE).await;
+        is_calm = cluster.faults.is_calm();
         let step = async {
             let admin = cluster.admin().await?;
             note_backups(cluster, &admin).await?;
             let active = recodings(&oracle::metadata(cluster)?);
-            if !active.is_empty() && draws.chance(200_000) {
+            if !is_calm && !active.is_empty() && draws.chance(200_000) {
                 profiles.reverse();
                 return cancel(&admin, &active).await;
             }
@@ -76,7 +79,6 @@ pub(super) async fn during_faults(cluster: &Cluster) {
         if let Err(error) = step.await {
             cluster.world.tell(None, || format!("an order to recode has failed: {error}"));
         }
-        cluster.world.sleep(PAUSE).await;
     }
 }
 

@@ -48,6 +48,7 @@ pub(crate) enum Lie {
     ForgedApprovals,
     ForgedFullness,
     ForgedSwaps,
+    ForgedForwarding,
     RemovedMembers,
     Snapshot,
 }

@@ -12,7 +12,7 @@ use sim::checkers::recoding::salvage;
 use sim::world::cluster::{Cluster, PROFILE};
 use sim::world::oracle;
 use sim::world::plan::{NodePlan, Plan};
-use simhost::net::{Sent, Tap, Verdict};
+use simhost::net::{Link, Sent, Tap, Verdict};
 use simhost::{Death, SimEnv};
 
 use super::{scenario, small};
@@ -114,6 +114,7 @@ fn a_profile_is_emptied_and_removed() {
             sim::faults::leap(cluster);
             world.sleep(10 * SECOND).await;
         }
+        assert_eq!(admin.tasks().await.unwrap().tasks[0].state(), wire::TaskState::Done);
         admin.delete_profile(&name).await.unwrap();
 
         cluster.nodes()[0].process.kill(Death::Process, 600 * SECOND);
@@ -127,6 +128,25 @@ fn a_profile_is_emptied_and_removed() {
             "{:?}",
             report.findings
         );
+    });
+}
+
+/// The leader and one follower cannot free old shards, since the other follower may have been shown another log.
+#[test]
+fn nodes_ask_each_voter() {
+    scenario(plan(64 << 20), async |cluster, world| {
+        fill(cluster, [STRIPE]).await;
+        let voter = super::leader_and_followers(cluster).1[0].process.host().id();
+        begin(cluster).await;
+        for (link, shards) in [(Link::Cut, 6), (Link::Up, 0)] {
+            cluster
+                .nodes()
+                .iter()
+                .for_each(|node| world.network().set_link(node.process.host().id(), voter, link));
+            waits(cluster, "running puts", true).await;
+            world.sleep(90 * SECOND).await;
+            assert_eq!(old_shards(cluster), shards);
+        }
     });
 }
 

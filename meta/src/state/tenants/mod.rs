@@ -247,8 +247,9 @@ impl MetaState {
     /// Whether an operator has taken this profile from the bucket. The name of a removed profile is not known any more.
     pub(crate) fn names_former_profile(&self, create: &wire::CreateBucket) -> bool {
         let named = self.map.profile_named(&create.profile);
-        self.bucket(&create.tenant, &create.bucket)
-            .is_ok_and(|known| known.former_profile != 0 && named.is_none_or(|named| named.id().0 == known.former_profile))
+        self.bucket(&create.tenant, &create.bucket).is_ok_and(|known| {
+            known.former_profile != 0 && named.is_none_or(|named| named.id().0 == known.former_profile)
+        })
     }
 
     fn profile_name(&self, profile: ProfileId) -> String {

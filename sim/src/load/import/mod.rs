@@ -172,12 +172,14 @@ impl Importer {
         let options = client::Options::new(self.cluster.meta_addresses());
         let cluster = client::Cluster::connect(self.host.boot(), options).await?;
         let target = Target::open(&cluster, &TENANT.parse()?, BUCKET.parse()?).await?;
+        // A recoding may have given the bucket another profile.
+        let is_new = cluster.tenant(TENANT.parse()?).bucket(BUCKET.parse()?).settings().await.is_err();
         let options = Options {
             bucket: BUCKET.into(),
             versions: self.source.has_versions,
             source_has_lock: self.source.has_versions,
             delete,
-            profile: Some(PROFILE.into()),
+            profile: is_new.then(|| PROFILE.into()),
             ..Options::default()
         };
         let ring = Ok(lock(&self.cluster.sealing).clone());

@@ -39,7 +39,7 @@ impl Lie {
             Self::ForgedFullness => "a liar forged full disks",
             Self::ForgedSwaps => "a liar forged a swap",
             Self::RemovedMembers => "a liar removed the members",
-            Self::Snapshot => "a liar sent an invented snapshot",
+            Self::Snapshot | Self::ForgedForwarding => "a liar sent an invented snapshot",
         }
     }
 }
@@ -63,7 +63,9 @@ pub(super) async fn tell(run: &ByzantineRun) {
         Lie::Snapshot,
         Lie::Snapshot,
     ];
-    loud.extend([Lie::ForgedSwaps; 2].iter().filter(|_| run.cluster.plan.has(FaultClass::Recode)));
+    loud.extend(
+        [Lie::ForgedSwaps, Lie::ForgedForwarding].iter().filter(|_| run.cluster.plan.has(FaultClass::Recode)),
+    );
     run.draws.shuffle(&mut quiet);
     run.draws.shuffle(&mut loud);
     let world = &run.cluster.world;
@@ -72,7 +74,7 @@ pub(super) async fn tell(run: &ByzantineRun) {
         lies.extend(quiet.into_iter().take(4).chain(loud.iter().copied().take(2)));
     }
     for lie in lies {
-        if lie != Lie::Snapshot && !run.seize_lead().await {
+        if ![Lie::Snapshot, Lie::ForgedForwarding].contains(&lie) && !run.seize_lead().await {
             continue;
         }
         world.event(Some(run.liar.process.host().id()), "lie", &[lie as u64], || format!("{lie:?}"));
@@ -182,7 +184,7 @@ impl ByzantineRun {
                 self.destroy().await;
             }
             Lie::ForgedSwaps => self.forge_swap().await?,
-            Lie::Snapshot => self.invent_snapshots().await?,
+            Lie::Snapshot | Lie::ForgedForwarding => self.invent_snapshots(lie).await?,
         }
         Some(())
     }

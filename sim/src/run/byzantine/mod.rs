@@ -148,15 +148,16 @@ impl ByzantineRun {
         }
         cluster.world.sleep(2 * SECOND).await;
         if cluster.plan.has(FaultClass::Recode) {
-            recode::found(cluster).await?;
+            self.persist(async || Ok(recode::found(cluster).await?)).await?;
             // At this rate, some extents still have their old code at each lie.
             let order = message!(Recode {
                 from: PROFILE,
                 to: recode::OTHER,
                 keep_ms: 7 * DAY_MS,
-                limit_bytes_per_s: 5_000_u64
+                limit_bytes_per_s: 15_000_u64
             });
             self.persist(async || Ok(admin.request_change(Change::Recode(order.clone())).await?)).await?;
+            cluster.world.sleep(16 * SECOND).await;
         }
         Ok(())
     }
@@ -236,9 +237,7 @@ impl ByzantineRun {
         operator.admin().create_tenant(tenant.name()).await?;
         for name in [BUCKET, VAULT] {
             let bucket: Bucket<SimEnv> = tenant.bucket(name.parse()?);
-            if bucket.settings().await.is_err() {
-                tenant.create_bucket(bucket.name(), &PROFILE.parse()?).await?;
-            }
+            tenant.create_bucket(bucket.name(), &PROFILE.parse()?).await?;
             bucket.undelete(bucket.find_deleted(wire::FindDeleted::default()).await?.versions).await?;
         }
         let protected_objects = lock(&self.protected_objects).clone();

@@ -15,6 +15,7 @@ use super::ByzantineRun;
 use super::SECOND;
 use super::lies::FUTURE_MS;
 use crate::plants::DisabledGuard;
+use crate::world::focus::Lie;
 use crate::world::oracle::Metadata;
 
 const RAFT: Table = "raft";
@@ -48,6 +49,13 @@ impl Rows {
         }
     }
 
+    /// Leads two recoded extents to each other's bytes. Each extent still has one owner.
+    fn exchange_successors(&mut self) -> Option<&'static str> {
+        let mut rows = self.0.iter_mut().filter(|((table, _), _)| *table == tables::RECODED);
+        std::mem::swap(rows.next()?.1, rows.next()?.1);
+        Some("exchanged successors")
+    }
+
     fn clear(&mut self, tables: &[Table]) {
         self.0.retain(|(table, _), _| !tables.contains(table));
     }
@@ -67,7 +75,7 @@ impl Rows {
 
 impl ByzantineRun {
     /// Sends each honest server a snapshot in a new term. Returns `None` if no server came to compare one.
-    pub(super) async fn invent_snapshots(&self) -> Option<()> {
+    pub(super) async fn invent_snapshots(&self, lie: Lie) -> Option<()> {
         let mut refused = None;
         // A server that has just lost power may not have applied the first locks again. Then there is nothing to falsify.
         let first_locks = crate::world::process::lock(&self.protected_objects)
@@ -77,7 +85,8 @@ impl ByzantineRun {
             .version;
         for state in self.honest_states().into_iter().filter(|state| state.last_version() >= first_locks) {
             let mut rows = Rows::of(&state);
-            let harm = self.falsify(&mut rows);
+            let harm =
+                if lie == Lie::Snapshot { self.falsify(&mut rows) } else { rows.exchange_successors()? };
             if self.disabled_guard == Some(DisabledGuard::SnapshotUnchecked) {
                 return install(&state, rows).await;
             }

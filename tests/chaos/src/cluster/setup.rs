@@ -12,7 +12,7 @@ use os::{CredentialPaths, Credentials, Host, HostOptions};
 use proto::{Identity, wire};
 use tokio::runtime::Handle;
 
-use super::{PROFILES, Cluster, DEADLINE, Machine, Role, disks, network};
+use super::{Cluster, DEADLINE, Machine, PROFILES, Role, disks, network};
 use crate::journal::Journal;
 use crate::schedule::{DISKS, GATEWAYS, METAS, NODES, RACKS};
 use crate::system::{retry, run, words};

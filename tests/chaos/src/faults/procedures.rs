@@ -116,19 +116,34 @@ impl Injection<'_> {
     pub(super) fn recode(&self) -> anyhow::Result<()> {
         let cluster = self.cluster;
         let tasks = || retry(DEADLINE, || cluster.tasks());
-        let has_second = tasks()?.tasks.iter().filter_map(wire::Task::recode).next_back().is_some_and(|last| last.to == PROFILES[1]);
+        let has_second = tasks()?
+            .tasks
+            .iter()
+            .filter_map(wire::Task::recode)
+            .next_back()
+            .is_some_and(|last| last.to == PROFILES[1]);
         let [from, to] = [has_second, !has_second].map(|second| PROFILES[usize::from(second)]);
         self.begin(&format!(", to {to}"));
         cluster.create_profile(to)?;
         cluster.operate(&format!("recode --from {from} --to {to} --keep-old 0s --yes --no-wait"))?;
-        let task = tasks()?.tasks.into_iter().rfind(|task| task.recoding.is_some()).context("the task is missing")?;
+        let task = tasks()?
+            .tasks
+            .into_iter()
+            .rfind(|task| task.recoding.is_some())
+            .context("the task is missing")?;
         fs::create_dir_all(cluster.dir.join("backups"))?;
         let is_done = || {
-            let reason = cluster.tasks()?.paces.into_iter().find(|pace| pace.id == task.id).unwrap_or_default().stuck;
+            let reason =
+                cluster.tasks()?.paces.into_iter().find(|pace| pace.id == task.id).unwrap_or_default().stuck;
             if reason.contains("backup") {
-                cluster.clusterctl("meta backup backups --key-file backup.key --full-every 0s --keep 0s --yes")?;
+                cluster.clusterctl(
+                    "meta backup backups --key-file backup.key --full-every 0s --keep 0s --yes",
+                )?;
             }
-            ensure!(reason.contains("running puts"), Promise::PROCEDURES.broken(format!("the recoding does not end: {reason}")));
+            ensure!(
+                reason.contains("running puts"),
+                Promise::PROCEDURES.broken(format!("the recoding does not end: {reason}"))
+            );
             Ok(())
         };
         retry(2 * DEADLINE, is_done)?;

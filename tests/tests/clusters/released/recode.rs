@@ -48,7 +48,8 @@ async fn the_cluster_of_0_3_is_recoded() {
     [&leader, "rack-2"].iter().for_each(|name| cluster.start_again(name));
     ctl(&cluster, &format!("task limit {id} 0"));
     let ledger = load.finish("during the recoding").await;
-    wait(&cluster, id, |task| says(task, "the oldest backup")).await;
+    let task = wait(&cluster, id, |task| says(task, "the oldest backup")).await;
+    let old_shard_bytes = task["bytes_done"].as_u64().expect("a number") / 4 * 6;
     cluster.run("meta drill later --key-file later.key --scratch . --sample 9999").ok();
     cluster.wait_whole(&operator, HEALING).await;
     let used_by_both = used_bytes(&operator).await;
@@ -67,7 +68,7 @@ async fn the_cluster_of_0_3_is_recoded() {
     })
     .await;
     eventually("the space is returned", async || {
-        (used_bytes(&operator).await < used_by_both / 10 * 7).then_some(())
+        (used_bytes(&operator).await <= used_by_both - old_shard_bytes / 10 * 9).then_some(())
     })
     .await;
 
@@ -107,12 +108,12 @@ async fn grow(cluster: &TestCluster) -> Vec<String> {
     daemons
 }
 
-async fn wait(cluster: &TestCluster, id: &Value, holds: impl Fn(&Value) -> bool) {
+async fn wait(cluster: &TestCluster, id: &Value, holds: impl Fn(&Value) -> bool) -> Value {
     let began = std::time::Instant::now();
     loop {
         let task = cluster.run(&format!("--json task show {id}")).json();
         if holds(&task) {
-            return eprintln!("after {:?}: {task}", began.elapsed());
+            return task;
         }
         assert!(began.elapsed() < 3 * HEALING, "{task}");
         tokio::time::sleep(Duration::from_millis(500)).await;
