@@ -66,6 +66,8 @@ pub struct ObjectStream<E: Env> {
     crc32c: Crc32c,
     /// The stream may not change to another version, as after its first piece.
     is_pinned: bool,
+    /// The stream does not follow a recoding.
+    keeps_extents: bool,
     ended: bool,
     replans: u32,
     /// The time since which the front part has failed to arrive.
@@ -167,6 +169,15 @@ impl<E: Env> ObjectStream<E> {
         Self::planned(session, tag, call, Plan::parse(reply, extents_max).map_err(Error::from)?, options)
     }
 
+    /// Reads only the version and the extents with which the stream was opened, as a check of older metadata has to. The stream
+    /// still follows slots that have moved. Its first answer must name all extents.
+    #[must_use]
+    pub fn keep_extents(mut self) -> Self {
+        self.is_pinned = true;
+        self.keeps_extents = true;
+        self
+    }
+
     fn planned(
         session: Arc<Session<E>>,
         tag: TenantTag,
@@ -190,6 +201,7 @@ impl<E: Env> ObjectStream<E> {
             ready: VecDeque::new(),
             crc32c: Crc32c::new(),
             is_pinned: false,
+            keeps_extents: false,
             ended: false,
             replans: 0,
             trouble_since: None,
@@ -412,6 +424,9 @@ impl<E: Env> ObjectStream<E> {
         let is_same = plan.object.info.version == version;
         if !is_same && self.is_pinned {
             return Err(GetError::Changed { version });
+        }
+        if self.keeps_extents && !self.plan.has_extents_of(&plan) {
+            return Ok(false);
         }
         let is_news = !is_same || plan.differs(&self.plan);
         self.plan = plan;

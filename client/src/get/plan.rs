@@ -111,6 +111,12 @@ impl Plan {
         Some((Piece::Stripe(extent.clone(), part), length))
     }
 
+    /// Whether this plan names each extent of the other one.
+    pub(super) fn has_extents_of(&self, other: &Self) -> bool {
+        let known = std::collections::BTreeSet::from_iter(self.extents.iter().map(|extent| extent.id));
+        other.extents.iter().all(|extent| known.contains(&extent.id))
+    }
+
     /// Returns true if the places of the bytes differ from those in `other`.
     pub(crate) fn differs(&self, other: &Self) -> bool {
         let places = |plan: &Self| -> Vec<_> {

@@ -1,11 +1,12 @@
 //! Proves that a restored state is whole, and leads to the bytes of its objects.
 
-use client::{Admin, GetOptions};
+use client::{Admin, GetError, GetOptions};
 use env::{Env, Snapshots};
 use meta::raft::Replica;
 use meta::state::invariants::verify;
 use meta::state::objects::get;
 use meta::state::restore::{Census, census};
+use proto::limits::NULL_VERSION;
 use proto::text::quoted;
 use proto::{ErrorCode, wire};
 use s3::verify::{Verdict, cipher_of, sample_bytes};
@@ -107,7 +108,8 @@ async fn read<E: Env>(
     answer: wire::GetObjectReply,
     keychain: Option<&Keychain>,
 ) -> Result<Option<(u64, bool)>, String> {
-    let wire::Object { size, version, s3: facts, .. } = answer.object.clone().unwrap_or_default();
+    let wire::Object { size, version, named, s3: facts, .. } = answer.object.clone().unwrap_or_default();
+    let version = if named { version } else { NULL_VERSION };
     // The check of the keys has reported those that do not open.
     let cipher = keychain.zip(facts).and_then(|(keys, facts)| cipher_of(keys, &call.tenant, &facts).ok()?);
     let bytes = sample_bytes(cipher.as_ref(), size, READ_BYTES_MAX);
@@ -115,11 +117,12 @@ async fn read<E: Env>(
     let stream = admin
         .open_described(wire::GetObject { version, ..call }, answer, options)
         .map_err(|error| error.to_string())?;
-    match s3::verify::object(stream, cipher, |_| async {}).await {
+    match s3::verify::object(stream.keep_extents(), cipher, |_| async {}).await {
         Ok(Verdict::Spoilt(reason)) => Err(reason),
         Ok(verdict) => Ok(Some((bytes, verdict == Verdict::Decrypted))),
+        Err(GetError::Changed { .. }) => Ok(None),
         Err(error) => match error.code() {
-            Some(ErrorCode::NoSuchObject | ErrorCode::NoSuchBucket | ErrorCode::NoSuchTenant) => Ok(None),
+            Some(ErrorCode::NoSuchBucket | ErrorCode::NoSuchTenant) => Ok(None),
             _ => Err(error.to_string()),
         },
     }

@@ -183,7 +183,7 @@ fn text(facts: [(&str, String); 5], evidence: &Evidence) -> String {
     };
     let mut read = format!("{}, {}, with valid checksums", count(*objects_read, "object"), size(*bytes_read));
     if *objects_gone > 0 {
-        read += &format!("; {objects_gone} others were deleted and purged since");
+        read += &format!("; {objects_gone} others were deleted since, and their shards are gone");
     }
     let found =
         findings.iter().take(FINDINGS_SHOWN_MAX).map(|finding| ("wrong", printable(finding).into_owned()));

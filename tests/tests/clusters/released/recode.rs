@@ -34,6 +34,7 @@ async fn the_cluster_of_0_3_is_recoded() {
     std::fs::create_dir(cluster.path().join("later")).expect("made");
     cluster.run("meta backup-key later.key").ok();
     cluster.run(BACKUP).ok();
+    program::run(Command::new("cp").args(["-r", "later", "copy"]).current_dir(cluster.path())).ok();
 
     let load = Load::paced(&cluster, 2, Duration::from_millis(100)).await;
     load.go_on(30, "before the recoding").await;
@@ -72,6 +73,9 @@ async fn the_cluster_of_0_3_is_recoded() {
     })
     .await;
 
+    // An older copy of the backup names shards that are gone, of objects that still exist.
+    let drill = cluster.run("--json meta drill copy --key-file later.key --scratch . --sample 20");
+    assert_eq!((drill.code, drill.json()["objects_gone"].as_u64()), (Some(1), Some(0)), "{drill:?}");
     // A service still starts with the name of the old profile.
     assert_eq!(ctl(&cluster, "bucket create files --profile rs-4-2")["profile"], "rs-8-3");
     read();
