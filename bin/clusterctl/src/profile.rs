@@ -25,7 +25,7 @@ pub(crate) enum Command {
         #[arg(long)]
         dry_run: bool,
         /// Do not ask for confirmation.
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Remove a profile that has no bucket and no data.
@@ -33,7 +33,7 @@ pub(crate) enum Command {
         /// Name of the profile.
         name: ProfileName,
         /// Do not ask for confirmation.
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// List the profiles.

@@ -141,7 +141,7 @@ impl<E: Env> Prover<E> {
         let task = tasks.iter().find(|task| task.id == id && task.state() == wire::TaskState::Done);
         let (task, order) = task.zip(task.and_then(wire::Task::recode)).ok_or_else(|| {
             proto::InvalidInput::new(format!(
-                "task {id} is no recoding that is done: see `clusterctl task ls`"
+                "--recoding needs a recoding that is done: see `clusterctl task show {id}`"
             ))
         })?;
         Ok(Some(crate::Recoding {

@@ -69,7 +69,12 @@ impl Passes {
         let mut bytes = 0;
         let mut steps = 0;
         let count_max = round.limits.extents_max;
-        while bytes < round.limits.bytes_max
+        // A job runs at full speed, so it gets only the bytes that the limit allows for a second.
+        let bytes_max = Some(self.limit_bytes_per_s)
+            .filter(|limit| *limit > 0)
+            .unwrap_or(u64::MAX)
+            .min(round.limits.bytes_max);
+        while bytes < bytes_max
             && of_other_profile.len() < count_max
             && batch.as_ref().is_none_or(|it| it.extents.len() < count_max)
         {

@@ -144,7 +144,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         }
         Command::Rehearsal => {
             let simulator = run::build(profile, &["cadole-sim"])?.join("cadole-sim");
-            for event in ["disk", "disk-beside-empty", "node", "rack", "growth"] {
+            for event in ["disk", "disk-beside-empty", "node", "rack", "growth", "recode"] {
                 run::check(Process::new(&simulator).args(["rehearse", event]))?;
             }
         }

@@ -165,7 +165,7 @@ async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
     let place = if arguments.in_cluster {
         format!("bucket {}/{}", session.tenant().await?.name(), arguments.to.display())
     } else {
-        format!("{} of {}", arguments.to.canonicalize()?.display(), session.identity()?)
+        format!("{}, written by {}", arguments.to.canonicalize()?.display(), session.identity()?)
     };
     // Older servers do not know the call.
     if head

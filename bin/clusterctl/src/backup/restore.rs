@@ -235,7 +235,7 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
     ];
     if losses.recoded > 0 {
         lines.push(format!(
-            "recoded  {} since. The old shards are still there if `meta backup` has kept this backup. If it is an older copy, see \
+            "recoded  {} since. The old shards are still there if `meta backup` has kept this backup. If it is an older copy, read \
              \"Backups\" in docs/recode.md first",
             count(losses.recoded, "extent")
         ));

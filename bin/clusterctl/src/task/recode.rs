@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
-use proto::limits::RECODE_KEEP_MS;
+use proto::limits::{GRANT_MS, RECODE_KEEP_MS};
 use proto::time::Period;
 use proto::wire::change_request::Change;
 use proto::{BucketName, ProfileName, wire};
@@ -145,18 +145,20 @@ pub(super) fn to_json(task: &wire::Task) -> Option<Value> {
     }))
 }
 
-/// The seconds until the last old shards may go. Each time that the room is used up, the task waits for old shards to go. `None` if
+/// The seconds until the task may end. Each time that the room is used up, the task waits for old shards to go. `None` if
 /// the room never suffices.
 fn seconds(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> Option<u64> {
     const ROUNDS_MAX: usize = 1000;
     let keep_s = order.keep_ms / 1000;
     let mut left = plan.bytes;
     let mut room = plan.room_bytes;
-    let mut seconds = keep_s;
+    let mut seconds = if left > 0 { keep_s } else { 0 };
+    // Running puts may use the old profile.
+    let seconds_min = if plan.buckets > 0 { 2 * GRANT_MS / 1000 } else { 0 };
     for _ in 0..ROUNDS_MAX {
         let copying = left.min(room).checked_div(plan.bytes_per_s)?;
         if left <= room {
-            return Some(seconds.saturating_add(copying));
+            return Some(seconds.saturating_add(copying).max(seconds_min));
         }
         seconds = seconds.saturating_add(copying.max(keep_s));
         left -= room;
@@ -194,10 +196,22 @@ fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {
     };
     let time = seconds(order, plan).map_or_else(
         || "the task cannot end without more disks".to_owned(),
-        |seconds| format!("about {}, at {}/s", duration(seconds), size(plan.bytes_per_s)),
+        |seconds| {
+            let copying = duration(plan.bytes / plan.bytes_per_s.max(1));
+            format!(
+                "about {} or as the backups allow; the copying takes {copying} at {}/s",
+                duration(seconds),
+                size(plan.bytes_per_s)
+            )
+        },
     );
+    let remark = if order.bucket.is_empty() {
+        ""
+    } else {
+        " and its deleted versions, unless they have the new profile"
+    };
     let mut lines = vec![
-        labelled("recodes", &format!("{}: {} of objects", order.subject(), size(plan.bytes))),
+        labelled("recodes", &format!("{}: {} of objects{remark}", order.subject(), size(plan.bytes))),
         labelled(
             "new puts",
             &format!("get the new profile in {}", count(plan.buckets.into(), "more bucket")),
@@ -214,7 +228,16 @@ fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {
     if plan.is_weaker {
         lines.push(labelled(
             "warning",
-            "the new profile is weaker, which needs --allow-weaker and a second operator",
+            "the new profile has less parity or a smaller failure domain, which needs --allow-weaker and a second operator",
+        ));
+    } else if plan
+        .tolerance_before
+        .zip(plan.tolerance_after)
+        .is_some_and(|(old, new)| new.nodes < old.nodes || new.racks < old.racks)
+    {
+        lines.push(labelled(
+            "warning",
+            "on the present hardware, the data will tolerate the loss of fewer nodes or racks",
         ));
     }
     lines.join("\n")

@@ -72,6 +72,10 @@ impl MetaState {
                     .filter(|former| bucket.profile == to.0 && self.map.profiles().contains_key(former));
                 (Source::Bucket(BucketId(bucket.id)), former.unwrap_or(ProfileId(bucket.profile)))
             }
+            (from, "") if self.map.profile_named(from).is_none() => {
+                let sentence = format!("there is no profile {from:?}: see `clusterctl profile ls`");
+                return Err(refuse(ErrorCode::NoSuchProfile, sentence));
+            }
             (from, "") => self.profile_for_bucket(from).map(|from| (Source::Profile(from), from))?,
             _ => return Err(invalid("a recoding is of a profile or of a bucket: name one of them")),
         };
@@ -88,12 +92,17 @@ impl MetaState {
             return Err(invalid("a second storage node has to compare the new shards: add one"));
         }
         // With two new profiles, a shared extent could change back and forth.
-        if let Some((task, _)) =
+        if let Some((task, other)) =
             self.conversions().find(|(_, other)| other.to != to || other.source == source)
         {
             let sentence = format!(
-                "{} has the same data or another new profile: wait for its end, or type `clusterctl task cancel {}`",
+                "{} {}: wait for its end, or type `clusterctl task cancel {}`",
                 describe(task),
+                if other.to == to {
+                    "has this data already"
+                } else {
+                    "runs, and all recodings at a time need the same new profile"
+                },
                 task.id
             );
             return Err(refuse(ErrorCode::Locked, sentence));

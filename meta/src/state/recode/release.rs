@@ -88,7 +88,7 @@ impl MetaState {
             }
             Some(oldest) if oldest.oldest_index < release.batch => {
                 return Ok(Some(format!(
-                    "the oldest backup in {} still needs the old shards",
+                    "the oldest backup still needs the old shards (place: {})",
                     quoted(&oldest.place)
                 )));
             }
