@@ -233,18 +233,19 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
             ),
         },
     ];
-    if losses.recoded > 0 {
-        lines.push(format!(
-            "recoded  {} since. The old shards are still there if `meta backup` has kept this backup. If it is an older copy, read \
-             \"Backups\" in docs/recode.md first",
-            count(losses.recoded, "extent")
-        ));
-    }
     if losses.has_map_changed {
         lines.push(
             "         the cluster map has changed since: newer groups may have more, and the scrub repairs slots that have moved"
                 .to_owned(),
         );
+    }
+    // The state does not know the groups of a newer profile, so their extents are not counted.
+    if losses.recoded > 0 || losses.has_map_changed {
+        lines.push(format!(
+            "recoded  {} in the groups of this state. If data was recoded and this backup is older than those that `meta backup` \
+             keeps, the restore loses that data: see \"Backups\" in docs/recode.md",
+            count(losses.recoded, "extent")
+        ));
     }
     if !losses.silent_nodes.is_empty() || losses.groups_unknown > 0 {
         let (nodes, groups) =
