@@ -25,6 +25,8 @@ OLD, NEW = os.urandom(5000), os.urandom(6000)
 KEYS = ["a", "b", "c"]
 # A day of an expiry rule lasts a second here, and no test lasts this many seconds.
 MANY_DAYS = 30_000
+# After `test_recoding`, a site has two profiles, so a new bucket needs this option.
+FIRST_PROFILE = "--profile rs-2-1"
 
 
 def setUpModule():
@@ -556,7 +558,7 @@ class VaultRestore(Way):
         self.assertEqual(customer.history("a"), [OLD, NEW, OLD, b"older"])
         self.assertNotEqual(customer.head("a")["VersionId"], copied)
         customer.ctl("bucket rm share --with-objects --yes")
-        self.assertIn("older version", self.restore(customer))
+        self.assertIn("older version", self.restore(customer, FIRST_PROFILE))
         self.assertEqual((customer.keys(), customer.history("a"), customer.versioning()), (["a"], [OLD], "Enabled"))
 
     def test_expiry(self):
@@ -646,7 +648,7 @@ class VaultRestore(Way):
         self.second.pull()
         self.assertIn("no tenant", self.restore(removed, before, NOT_FOUND))
         customer = Customer(self.main, "removed", has_bucket=False)
-        self.assertRegex(self.restore(customer, before), "was removed.*gets its data")
+        self.assertRegex(self.restore(customer, f"{before} {FIRST_PROFILE}"), "was removed.*gets its data")
         self.assertEqual(customer.read("a"), OLD)
         self.assertRegex(customer.ctl("tenant erase TENANT --dry-run"), "content of 2 versions")
         customer.ctl("tenant erase TENANT --removed --dry-run", FAILED)
@@ -1083,7 +1085,7 @@ class Import(Way):
         self.assertIn("gets versioning", self.copy(customer, "--versions"))
         self.assertEqual((customer.keys(), customer.history("a"), customer.history("b")), (["a"], [NEW, OLD], [OLD]))
         self.assertEqual(customer.versioning(), "Enabled")
-        self.assertRegex(self.copy(customer, "--into latest"), "older versions.*--versions")
+        self.assertRegex(self.copy(customer, f"--into latest {FIRST_PROFILE}"), "older versions.*--versions")
         self.assertEqual([row["Size"] for row in customer.s3.list_object_versions(Bucket="latest")["Versions"]], [len(NEW)])
 
     def test_expiry(self):
@@ -1163,7 +1165,7 @@ class Import(Way):
         removed.remove()
         self.assertIn("no tenant", self.copy(removed, status=NOT_FOUND))
         customer = Customer(self.main, "removed", has_bucket=False)
-        self.copy(customer)
+        self.copy(customer, FIRST_PROFILE)
         customer.erase("--removed")
         self.assertEqual(customer.read("a"), OLD)
 

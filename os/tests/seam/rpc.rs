@@ -166,8 +166,8 @@ async fn rights_are_checked_first() {
     let rpc = Rpc::start().await;
     let payload = vec![Bytes::from(vec![1; PAYLOAD_BYTES_MAX])];
     for _ in 0..20 {
-        let refused = rpc.caller("node/4").call(&rpc.target, write(1), payload.clone(), SECONDS).await;
-        assert_eq!(code(refused), Some(ErrorCode::Forbidden), "nodes do not write");
+        let refused = rpc.caller("meta/4").call(&rpc.target, write(1), payload.clone(), SECONDS).await;
+        assert_eq!(code(refused), Some(ErrorCode::Forbidden), "metadata servers do not write");
     }
     let operator = rpc.caller("operator/alice");
     let elsewhere = Call::GetStatus(wire::GetStatus::default());

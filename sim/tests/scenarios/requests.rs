@@ -39,7 +39,7 @@ async fn write(cluster: &Cluster, caller: &Caller<SimEnv>, ahead: u64) -> Result
         .map_err(|error| error.code())
 }
 
-/// A tenant cannot write shards in the name of another tenant.
+/// A tenant cannot write shards in the name of another tenant, and a node cannot write to a client's extent.
 #[test]
 fn shards_are_written_by_their_tenant_alone() {
     scenario(plan(3), async |cluster, _| {
@@ -48,6 +48,7 @@ fn shards_are_written_by_their_tenant_alone() {
             write(cluster, &caller(cluster, "tenant/other"), 0).await,
             Err(Some(ErrorCode::Forbidden))
         );
+        assert_eq!(write(cluster, &caller(cluster, "node/2"), 0).await, Err(Some(ErrorCode::Forbidden)));
         assert_eq!(write(cluster, &caller(cluster, &format!("tenant/{TENANT}")), 0).await, Ok(()));
     });
 }

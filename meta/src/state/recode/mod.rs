@@ -214,7 +214,7 @@ impl MetaState {
     pub(crate) fn writer_of(&self, conversion: Conversion) -> Option<String> {
         if self.profile_of_copies().is_some_and(|id| conversion.source == Source::Profile(id)) {
             return Some(
-                "this vault stores new copies with the old profile: see `clusterctl vault follow --profile`"
+                "this vault stores new copies with the old profile: type `clusterctl vault follow --profile NAME`"
                     .to_owned(),
             );
         }
