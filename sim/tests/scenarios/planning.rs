@@ -16,21 +16,23 @@ use crate::{scenario_within, small};
 #[test]
 fn the_planned_space_is_that_of_a_filled_cluster() {
     const DISK_BYTES: u64 = 128 << 20;
-    for (k, m, rack_disks, object_bytes) in [(4, 2, 3, 300_000), (8, 4, 5, 1_000_000)] {
+    // With only 1000 objects, chance alone puts the fullest disk 3 % ahead of the others.
+    const OBJECT_BYTES: usize = 300_000;
+    for (k, m, rack_disks) in [(8, 4, 5), (4, 2, 3)] {
         let mut plan = Plan::bench(5);
         plan.metas = 1;
         plan.racks = vec![vec![NodePlan { disks: vec![DISK_BYTES; rack_disks as usize] }]; 3];
         plan.profile.k = k;
         plan.profile.m = m;
         plan.profile.slots_per_disk = placement::SLOTS_PER_DISK;
-        scenario_within(Duration::from_hours(1), plan, async |cluster, world| {
+        scenario_within(Duration::from_hours(2), plan, async |cluster, world| {
             cluster
                 .nodes()
                 .iter()
                 .flat_map(|node| node.process.host().disks().into_values())
                 .for_each(|disk| disk.make_sparse());
             let bucket = small::bucket(cluster).await;
-            let content = Bytes::from(vec![0; object_bytes]);
+            let content = Bytes::from(vec![0; OBJECT_BYTES]);
             let mut status = cluster.admin().await.unwrap().status().await.unwrap();
             while status.disks.iter().all(|disk| disk_space(&status, disk).percent() < PURGE_PERCENT.into()) {
                 for number in status.objects..status.objects + 6 {

@@ -155,7 +155,7 @@ fn register(draw: &Draw<'_>, node: u32, rack: u32, disks: &[u32]) -> Action {
     })
 }
 
-fn profile(draw: &Draw<'_>, name: &str) -> Action {
+pub(crate) fn profile(draw: &Draw<'_>, name: &str) -> Action {
     action!(CreateProfile {
         name,
         k: 2_u32,

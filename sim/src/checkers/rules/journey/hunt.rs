@@ -54,7 +54,9 @@ fn hunt(cluster: &Cluster, number: u64, missing: &mut Missing) -> Checked {
     let mut hunt = Journey::new(&cluster.world, replica, Focus::narrow(&draws), draws);
     hunt.missing = Some(missing);
     hunt.found()?;
-    (0..TURNS).try_for_each(|_| hunt.hunting_turn())
+    (0..TURNS).try_for_each(|_| hunt.hunting_turn())?;
+    hunt.recode()?;
+    (0..TURNS / 8).try_for_each(|_| hunt.hunting_turn())
 }
 
 /// The kinds of commands and changes that were never carried out.
@@ -164,7 +166,7 @@ impl Journey<'_> {
     }
 
     /// Sends a command with a role that may send it. Two operators usually sign a change.
-    fn submit(&mut self, action: Action) -> Checked {
+    pub(super) fn submit(&mut self, action: Action) -> Checked {
         let times = if matches!(action, Action::SignChange(_)) { 2 } else { 1 };
         let Some(call) = action.clone().into_call() else { return self.propose(action) };
         for _ in 0..times {

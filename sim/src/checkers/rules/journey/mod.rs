@@ -5,6 +5,7 @@
 //! after it. The leader also proposes expiries and purges that are not due, clocks jump, and the server restarts.
 
 mod hunt;
+mod recoding;
 
 use bytes::Bytes;
 use env::Batch;
