@@ -190,6 +190,7 @@ impl State {
             certificate_end_ms: u64::MAX,
             ..Default::default()
         };
+        self.apply(Action::BeginProtection(wire::BeginProtection::default()))?;
         let to = "other";
         self.create_profile(to)?;
         let order = wire::Recode { from: "rs-2-1".into(), to: to.into(), ..Default::default() };
