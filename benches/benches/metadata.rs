@@ -37,7 +37,7 @@ fn lookups(c: &mut Criterion) {
     let get_all = |state: &State| (0..OBJECTS).for_each(|number| drop(state.get(number).expect("an object")));
     state.put_large(OBJECTS).expect("commits");
     group.bench_function("original", |b| b.iter(|| get_all(&state)));
-    state.recode(OBJECTS).expect("swaps");
+    state.recode(OBJECTS, &simhost::Stream::new(1)).expect("swaps");
     group.bench_function("recoded", |b| b.iter(|| get_all(&state)));
     group.finish();
 }

@@ -8,15 +8,18 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use codec::Crc32c;
-use env::{Kv, Kvs};
+use env::{Kv, Kvs, Monotonic, Rng};
+use meta::options::JobLimits;
+use meta::recoder::{Recoder, Round};
 use meta::state::db::tables;
 use meta::state::objects::open_put::{OpenOptions, Opened, open_put};
 use meta::state::objects::{get, list};
 use meta::state::{MetaState, Pending};
 use os::kv::{OsKv, OsKvs};
+use placement::{DiskSpace, Fills};
 use proto::limits::{LIST_PAGE_MAX, PARTS_MAX};
 use proto::prost::Message;
 use proto::wire::{self, change_request::Change, command::Action, outcome::Outcome};
@@ -183,8 +186,8 @@ impl State {
         get::get_object(&self.state, &self.kv, &ask).map_err(|error| anyhow::anyhow!("{error:?}"))
     }
 
-    /// Forwards these objects to extents of another profile. The state machine reads only the names in signatures.
-    pub fn recode(&mut self, count: u64) -> anyhow::Result<()> {
+    /// Recodes these objects as a leader does, without nodes. The state machine reads only the names in signatures.
+    pub fn recode(&mut self, count: u64, rng: &impl Rng) -> anyhow::Result<()> {
         let signature = |identity: &str| wire::Signature {
             holder: Some(wire::Holder { identity: identity.into(), serial: identity.to_owned().into() }),
             certificate_end_ms: u64::MAX,
@@ -200,29 +203,39 @@ impl State {
             request,
             signature: Some(signature("operator/alice")),
         }))?;
-        let task = self.state.tasks().all().last().context("no task")?.id;
-        let set = wire::SetBucketProfile {
-            tenant: TENANT.into(),
-            bucket: BUCKETS[0].into(),
-            profile: to.into(),
-            command_id: self.id(),
-        };
-        self.apply(Action::SetBucketProfile(set))?;
-        let target = self.open_put()?;
-        for number in 0..count {
-            let mut found = self.get(number)?;
-            let wire::Extent { id, group, length, .. } = found.extents.pop().context("no extent")?;
-            let successor = ExtentId::of_recoding(Timestamp::from_millis(NOW_MS), number.into()).to_wire();
-            let swap = wire::Swap {
-                old: Some(wire::ExtentRef { id, group, length }),
-                new: vec![wire::ExtentRef { id: successor, group: target.group, length }],
-            };
-            let groups = found.placements.iter().chain([&target]).map(Into::into).collect();
-            let swaps = wire::Swaps { task, groups, swaps: vec![swap] }.encode_to_vec().into();
-            self.apply(Action::SwapExtents(wire::SwapExtents {
-                swaps,
-                signatures: ["node/1", "node/2"].map(signature).into(),
-            }))?;
+        let disks = self.state.map().disks().keys().map(|disk| (*disk, DiskSpace::new(0, 1 << 50)));
+        let fills = Fills { disks: disks.collect(), ..Fills::default() };
+        let wall = Timestamp::from_millis(NOW_MS);
+        let mut recoder = Recoder::default();
+        let mut swapped = 0;
+        while swapped < count {
+            self.write()?;
+            let decisions = recoder.next(&Round {
+                state: &self.state,
+                kv: &self.kv,
+                fills: &fills,
+                limits: JobLimits::default(),
+                now: Monotonic::default(),
+                wall,
+                is_metadata_short: false,
+                absent_voter: None,
+                rng,
+            });
+            let decisions = decisions.map_err(|error| anyhow::anyhow!("{error:?}"))?;
+            ensure!(!decisions.jobs.is_empty(), "the recoding waits: {:?}", decisions.waits);
+            for job in decisions.jobs {
+                let wire::RecodeExtents { task, placements, mut swaps, .. } = job.call.clone();
+                for new in swaps.iter_mut().flat_map(|swap| &mut swap.new) {
+                    new.id = ExtentId::of_recoding(wall, swapped.into()).to_wire();
+                    swapped += 1;
+                }
+                recoder.ended(&job, swaps.len(), None);
+                let groups = placements.iter().map(Into::into).collect();
+                self.apply(Action::SwapExtents(wire::SwapExtents {
+                    swaps: wire::Swaps { task, groups, swaps }.encode_to_vec().into(),
+                    signatures: ["node/1", "node/2"].map(signature).into(),
+                }))?;
+            }
         }
         self.write()
     }

@@ -251,6 +251,19 @@ impl<E: Env> Admin<E> {
         self.session.ask(list).await?.checked().map_err(|_| Error::odd_reply("list-group-extents"))
     }
 
+    /// Returns the extents that have the bytes of an extent now: the extent itself, its successors after a recoding, or none.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`].
+    pub async fn trace_extent(
+        &self,
+        group: GroupId,
+        extent: ExtentId,
+    ) -> Result<Vec<wire::ExtentRef>, Error> {
+        Ok(self.session.ask(wire::TraceExtent { group: group.0, extent: extent.to_wire() }).await?.current)
+    }
+
     /// Adds a metadata server that waits to join.
     ///
     /// # Errors
@@ -474,6 +487,24 @@ impl<E: Env> Admin<E> {
             return Err(Error::Refused(Failure::new(ErrorCode::ChecksumMismatch, text)));
         }
         Ok(bytes)
+    }
+
+    /// Writes a shard to a storage node, and returns when it is durable.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`].
+    pub async fn write_shard(
+        &self,
+        address: &str,
+        id: NodeId,
+        write: wire::WriteShard,
+        bytes: Bytes,
+    ) -> Result<(), Error> {
+        let caller = self.session.leader.caller();
+        let reply =
+            caller.call(&node(address, id), write.into_call(), vec![bytes], self.session.limit(None)).await?;
+        Ok(reply.of::<wire::WriteShard>().map(drop)?)
     }
 
     /// Sends a request to one server, whether it is the leader or not.

@@ -43,8 +43,7 @@ impl Group {
     ///
     /// When its numbers contradict each other or the limits.
     pub(crate) fn parse(wire: wire::Placement) -> Result<Self, InvalidInput> {
-        let geometry =
-            Geometry::new(wire.k, wire.m, wire.shard_bytes)?.with_local_groups(wire.local_groups)?;
+        let geometry = Geometry::of_placement(&wire)?;
         let (id, slots) = (GroupId(wire.group), geometry.slots());
         if wire.places.len() != slots {
             let text = format!("group {id} has {} places for {slots} slots", wire.places.len());

@@ -3,7 +3,7 @@
 use proto::limits::{
     BLOCK_BYTES, EXTENT_BYTES_MAX, SHARD_ALIGN_BYTES, SHARD_BYTES_MAX, SHARD_BYTES_MIN, SLOTS_MAX,
 };
-use proto::{InvalidInput, LocalGroups};
+use proto::{InvalidInput, LocalGroups, wire};
 
 use crate::layout::ExtentLayout;
 
@@ -105,10 +105,18 @@ impl Geometry {
         self.k * self.shard_bytes
     }
 
+    /// The geometry of a placement group.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::new`] and [`Self::with_local_groups`].
+    pub fn of_placement(placement: &wire::Placement) -> Result<Self, InvalidInput> {
+        Self::new(placement.k, placement.m, placement.shard_bytes)?.with_local_groups(placement.local_groups)
+    }
+
     /// Bytes of the object in a full extent: [`EXTENT_BYTES_MAX`] rounded down to whole stripes.
     pub const fn extent_bytes_max(self) -> u64 {
-        let stripe = self.stripe_bytes() as u64;
-        EXTENT_BYTES_MAX / stripe * stripe
+        proto::limits::extent_bytes_max(self.stripe_bytes() as u64)
     }
 
     /// Length of each shard of a stripe with `stripe_bytes` bytes of the object: the smallest multiple

@@ -49,6 +49,7 @@ mod kernel;
 mod layout;
 mod mask;
 mod matrix;
+mod recoded;
 mod restoration;
 mod slices;
 
@@ -62,3 +63,4 @@ pub use geometry::Geometry;
 pub use kernel::Kernel;
 pub use layout::{ExtentLayout, ShardPart, StripePart};
 pub use mask::SlotMask;
+pub use recoded::RecodedStripe;

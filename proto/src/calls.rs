@@ -211,6 +211,7 @@ with_commands!({
     Witness -> WitnessReply, "witness", Meta, nobody, [Meta];
     WitnessDisks -> WitnessDisksReply, "witness-disks", Shard, nobody, [Meta];
     PlanRecode -> PlanRecodeReply, "plan-recode", Meta, nobody, [Operator];
+    TraceExtent -> TraceExtentReply, "trace-extent", Meta, nobody, [Node, Operator];
     RecodeExtents -> RecodeExtentsReply, "recode-extents", Shard, nobody, [Meta];
 
     // A metadata server has all these data itself, so the timer of backups needs no operator's certificate.

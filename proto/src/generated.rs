@@ -1354,6 +1354,10 @@ pub struct WriteShard {
     /// The capability token from `OpenPutReply`.
     #[prost(bytes = "bytes", tag = "7")]
     pub grant: ::prost::bytes::Bytes,
+    /// An operator writes a shard of a committed extent again, after its lease. Nodes allow that only while they keep the shards for
+    /// a salvage.
+    #[prost(bool, tag = "8")]
+    pub is_salvage: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteShardReply {}
@@ -1539,6 +1543,9 @@ pub struct ListOrphans {
     /// `next` of the previous page; absent for the first page.
     #[prost(message, optional, tag = "4")]
     pub after: ::core::option::Option<ShardName>,
+    /// Replaces `until_ms` for the extents of recodings, which are left out by default.
+    #[prost(uint64, tag = "5")]
+    pub recoded_until_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListOrphansReply {
@@ -6816,6 +6823,23 @@ pub struct PlanRecodeReply {
     #[prost(uint64, tag = "9")]
     pub bytes_per_s: u64,
 }
+/// Asks which extents have the bytes of an extent now.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TraceExtent {
+    #[prost(uint32, tag = "1")]
+    pub group: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub extent: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TraceExtentReply {
+    /// The extent itself, or its successors in their order. Empty if no version or upload has the extent.
+    #[prost(message, repeated, tag = "1")]
+    pub current: ::prost::alloc::vec::Vec<ExtentRef>,
+    /// The metadata was restored lately, and the nodes still keep the shards for a salvage.
+    #[prost(bool, tag = "2")]
+    pub is_salvaging: bool,
+}
 /// An extent, and the one or two extents that have its bytes under another code.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Swap {
@@ -8127,6 +8151,9 @@ pub struct Totals {
     /// From level 4 on: the table `recoded` has had a row.
     #[prost(bool, tag = "41")]
     pub has_recoded: bool,
+    /// The table `recoded` has had a row for an extent that a recoding has written.
+    #[prost(bool, tag = "42")]
+    pub has_recoded_twice: bool,
 }
 /// The single row with the protection state, from level 2 on.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8396,7 +8423,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 258, 259, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 258, 259, 260, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -8620,6 +8647,8 @@ pub mod request {
         PlanRecode(super::PlanRecode),
         #[prost(message, tag = "259")]
         NoteKeptBackups(super::NoteKeptBackups),
+        #[prost(message, tag = "260")]
+        TraceExtent(super::TraceExtent),
         #[prost(message, tag = "200")]
         ListCollections(super::ListCollections),
         #[prost(message, tag = "201")]
@@ -8693,7 +8722,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 258, 259, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 258, 259, 260, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -8911,6 +8940,8 @@ pub mod response {
         PlanRecode(super::PlanRecodeReply),
         #[prost(message, tag = "259")]
         NoteKeptBackups(super::NoteKeptBackupsReply),
+        #[prost(message, tag = "260")]
+        TraceExtent(super::TraceExtentReply),
         #[prost(message, tag = "200")]
         ListCollections(super::ListCollectionsReply),
         #[prost(message, tag = "201")]

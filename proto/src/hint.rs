@@ -153,10 +153,12 @@ impl ObjectHint {
         }
     }
 
-    /// The origin of the extents that replace `extent`, which has this hint.
+    /// The origin of the extents that replace `extent`, which has this hint. A client could name another tenant's extent, so only
+    /// the origin of a recoded extent is passed on.
     pub fn origin_of(&self, extent: &wire::ExtentRef) -> wire::Origin {
         let is_short = !extent.length.is_multiple_of(self.full_stripe_bytes());
-        self.origin.clone().unwrap_or_else(|| wire::Origin {
+        let is_recoded = ExtentId::from_wire(&extent.id).is_ok_and(ExtentId::is_of_recoding);
+        self.origin.clone().filter(|_| is_recoded).unwrap_or_else(|| wire::Origin {
             group: extent.group,
             extent: extent.id.clone(),
             offset: self.extent_offset,
@@ -346,5 +348,15 @@ mod tests {
                 prop_assert_eq!(ObjectHint::decode(hint.encode()), Ok(hint));
             }
         }
+    }
+
+    /// A client cannot have its bytes taken for those of another extent.
+    #[test]
+    fn only_recodings_pass_an_origin_on() {
+        let hint = ObjectHint { origin: Some(wire::Origin { group: 1, ..Default::default() }), ..hint() };
+        let ids = [ExtentId(7), ExtentId::of_recoding(crate::Timestamp::ZERO, 7)];
+        let origin =
+            |id: ExtentId| hint.origin_of(&wire::ExtentRef { id: id.to_wire(), group: 2, length: 1 });
+        assert_eq!(ids.map(|id| origin(id).group), [2, 1]);
     }
 }

@@ -19,6 +19,10 @@ pub const SLOTS_MAX: usize = 24;
 
 /// Most bytes of an object in one extent.
 pub const EXTENT_BYTES_MAX: u64 = 1 << 30;
+/// Most bytes of an object in an extent with such stripes: [`EXTENT_BYTES_MAX`], rounded down to whole stripes.
+pub const fn extent_bytes_max(stripe_bytes: u64) -> u64 {
+    EXTENT_BYTES_MAX / stripe_bytes * stripe_bytes
+}
 /// Largest object.
 pub const OBJECT_BYTES_MAX: u64 = 5 << 40;
 /// Most extents of an object that was put as a whole.
@@ -145,6 +149,8 @@ pub const PURGE_PERCENT: u8 = 80;
 pub const RECODE_PERCENT: u8 = PURGE_PERCENT - 5;
 /// A recoding usually keeps old extents as long as backups are usually kept.
 pub const RECODE_KEEP_MS: u64 = 7 * DAY_MS;
+/// A put may begin with a grant from before a change of profile, and may then take as long as a grant lasts.
+pub const FORMER_PROFILE_MS: u64 = 2 * GRANT_MS;
 /// Most old extents in one batch of a recoding.
 pub const SWAPS_MAX: usize = 64;
 /// After a restore of the metadata, orphaned shards stay this long.

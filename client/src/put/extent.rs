@@ -241,6 +241,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         let name = ShardName { group: self.group.id, extent: self.id, stripe, slot };
         let call = wire::WriteShard {
             grant: self.token.clone(),
+            is_salvage: false,
             shard: Some(name.into()),
             disk: place.disk.0,
             epoch: self.group.epoch.0,

@@ -94,8 +94,8 @@ pub(crate) struct GroupView {
 
 impl GroupView {
     pub(crate) fn new(map: Arc<ClusterMap>, placement: wire::Placement) -> Result<Self, InvalidInput> {
-        let wire::Placement { group, profile, k, m, shard_bytes, local_groups, places, .. } = placement;
-        let geometry = Geometry::new(k, m, shard_bytes)?.with_local_groups(local_groups)?;
+        let geometry = Geometry::of_placement(&placement)?;
+        let wire::Placement { group, profile, places, .. } = placement;
         let profile =
             map.profiles().get(&ProfileId(profile)).filter(|_| places.len() == geometry.slots()).cloned();
         let profile =

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use env::Rng;
 use placement::{AdminState, Avoid, Fills, Group, Health, Node, Profile, pick_for_write, to_placement};
-use proto::limits::{EXTENT_BYTES_MAX, GRANT_MS, RECODE_PERCENT};
+use proto::limits::{GRANT_MS, RECODE_PERCENT, extent_bytes_max};
 use proto::{DiskId, GroupId, NodeId, wire};
 
 use super::Round;
@@ -98,7 +98,7 @@ impl Job {
 /// of 4 + 2 is too long for 14 + 4. Its halves fit every code.
 fn split(length: u64, stripe_bytes: u64, stripes_max: u64) -> Vec<u64> {
     let stripes = length.div_ceil(stripe_bytes);
-    if stripes <= (EXTENT_BYTES_MAX / stripe_bytes).min(stripes_max).max(1) {
+    if length <= extent_bytes_max(stripe_bytes) && stripes <= stripes_max.max(1) {
         return vec![length];
     }
     let first = stripes / 2 * stripe_bytes;

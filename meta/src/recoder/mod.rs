@@ -12,7 +12,6 @@ mod releases;
 mod walk;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use env::{KvRead, Monotonic, Rng};
 use placement::Fills;
@@ -63,7 +62,7 @@ pub struct Decisions {
     /// By task: the reason why it waits.
     pub waits: BTreeMap<u32, String>,
     /// A search has stopped at its limit for one round.
-    pub goes_on: bool,
+    pub has_more: bool,
 }
 
 /// One leader's memory of the recodings.
@@ -75,6 +74,11 @@ pub struct Recoder {
 }
 
 impl Recoder {
+    /// Whether a task is active, or old extents wait for their release.
+    pub(crate) fn is_needed(state: &MetaState, kv: &dyn KvRead) -> Result<bool> {
+        Ok(state.conversions().next().is_some() || state.totals().has_recoded && releases::exist(kv)?)
+    }
+
     /// Decides one round.
     ///
     /// # Errors
@@ -99,19 +103,12 @@ impl Recoder {
                 })
             }));
             let passes = self.tasks.entry(task.id).or_default();
-            if std::mem::replace(&mut passes.limit_bytes_per_s, task.limit_bytes_per_s)
-                != task.limit_bytes_per_s
-            {
-                passes.next_job_at = round.now;
-            }
+            passes.set_limit(task.limit_bytes_per_s, round.now);
             let mut wait = None;
-            while passes.next_job_at <= round.now
-                && let Some(batch) = passes.next_batch(round, conversion, &mut decisions.goes_on)?
-            {
+            while let Some(batch) = passes.next_batch(round, conversion, &mut decisions.has_more)? {
                 match Job::place(round, task.id, &batch, &self.running) {
                     Ok(job) => {
-                        passes.next_job_at =
-                            next_turn(passes.next_job_at, round.now, job.bytes(), task.limit_bytes_per_s);
+                        passes.charge(job.bytes(), round.now);
                         self.running.push(job.clone());
                         decisions.jobs.push(job);
                     }
@@ -153,19 +150,12 @@ impl Recoder {
         }
     }
 
-    /// Gives the extents of a job behind the one at `place` to another job. So an extent that always fails holds up no others.
-    pub fn repeat_behind(&mut self, job: &Job, place: usize) {
+    /// Gives the extents of a job after the one at `place` to another job. So an extent that always fails holds up no others.
+    pub fn requeue_after(&mut self, job: &Job, place: usize) {
         if let Some(passes) = self.tasks.get_mut(&job.call.task) {
             passes.put_back(
                 job.call.swaps.iter().skip(place + 1).filter_map(|swap| swap.old.clone()).collect(),
             );
         }
     }
-}
-
-/// The time of the job after one of `bytes`, under a limit. Up to a second of unused time counts, since rounds are that far apart.
-fn next_turn(turn: Monotonic, now: Monotonic, bytes: u64, limit_bytes_per_s: u64) -> Monotonic {
-    let length =
-        Duration::from_micros(bytes.saturating_mul(1_000_000).checked_div(limit_bytes_per_s).unwrap_or(0));
-    turn.after(now.since(turn).saturating_sub(Duration::from_secs(1))).after(length)
 }

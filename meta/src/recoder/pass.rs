@@ -40,8 +40,8 @@ struct Findings {
 #[derive(Default)]
 pub(super) struct Passes {
     /// The limit of the task, and the earliest time of the next job under it.
-    pub(super) limit_bytes_per_s: u64,
-    pub(super) next_job_at: Monotonic,
+    limit_bytes_per_s: u64,
+    next_job_at: Monotonic,
     /// `None` between two passes.
     walk: Option<Walk>,
     /// The extents that the walk has passed, and that no job has.
@@ -54,14 +54,28 @@ pub(super) struct Passes {
 }
 
 impl Passes {
-    /// The next extents that can be recoded now. Sets `goes_on` if the search has stopped early.
+    /// Takes the limit of the task. A new limit applies at once.
+    pub(super) fn set_limit(&mut self, bytes_per_s: u64, now: Monotonic) {
+        if std::mem::replace(&mut self.limit_bytes_per_s, bytes_per_s) != bytes_per_s {
+            self.next_job_at = now;
+        }
+    }
+
+    /// Counts a job against the limit. Up to a second of unused time is credited, since rounds are that far apart.
+    pub(super) fn charge(&mut self, bytes: u64, now: Monotonic) {
+        let micros = bytes.saturating_mul(1_000_000).checked_div(self.limit_bytes_per_s).unwrap_or(0);
+        let forfeited = now.since(self.next_job_at).saturating_sub(Duration::from_secs(1));
+        self.next_job_at = self.next_job_at.after(forfeited).after(Duration::from_micros(micros));
+    }
+
+    /// The next extents that can be recoded now. Sets `has_more` if the search has stopped early.
     pub(super) fn next_batch<R>(
         &mut self,
         round: &Round<'_, R>,
         conversion: Conversion,
-        goes_on: &mut bool,
+        has_more: &mut bool,
     ) -> Result<Option<Batch>> {
-        if self.walk.is_none() && !self.begin(round, conversion) {
+        if round.now < self.next_job_at || self.walk.is_none() && !self.begin(round, conversion) {
             return Ok(None);
         }
         let mut batch: Option<Batch> = None;
@@ -80,7 +94,7 @@ impl Passes {
         {
             let Some(extent) = self.waiting.pop_front() else {
                 steps += 1;
-                *goes_on |= steps > STEPS_MAX;
+                *has_more |= steps > STEPS_MAX;
                 let Some(walk) = self.walk.as_mut().filter(|walk| !walk.is_done() && steps <= STEPS_MAX)
                 else {
                     break;

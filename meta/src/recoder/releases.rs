@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use env::Order;
+use env::{KvRead, Order};
 use proto::wire;
 use proto::wire::command::Action;
 
@@ -57,4 +57,9 @@ impl Releases {
         let keeps = task.recoding.as_ref().is_some_and(|recoding| recoding.kept_bytes > 0);
         self.obstacles.get(&task.id).or(self.obstacles.values().next()).filter(|_| keeps).cloned()
     }
+}
+
+/// Whether the queue has a batch.
+pub(super) fn exist(kv: &dyn KvRead) -> Result<bool> {
+    Ok(!kv.scan(t::SWAPS, &all_releases(), Order::Ascending, 1)?.is_empty())
 }

@@ -145,6 +145,9 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::ListTasks(_) => self.list_tasks().await.map(Reply::ListTasks),
             Call::CanStop(query) => self.can_stop(query).await.map(Reply::CanStop),
             Call::WhatIf(query) => self.what_if(&query).await.map(Reply::WhatIf),
+            Call::TraceExtent(trace) => {
+                self.scan(|state, kv| state.trace_extent(kv, &trace)).await.map(Reply::TraceExtent)
+            }
             Call::PlanRecode(plan) => self
                 .search(|state, _| recoder::plan(state, &plan.order.unwrap_or_default(), &self.fills(state)))
                 .await

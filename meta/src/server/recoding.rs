@@ -53,7 +53,7 @@ pub(super) async fn run<E: DaemonEnv>(service: Service<E>) {
             let Signed { count, mut problem, is_wasted, .. } = commit(&shared, signed).await;
             if !is_wasted {
                 problem = problem.map(|problem| with_object(&shared, &job, count, problem));
-                recoder.repeat_behind(&job, count);
+                recoder.requeue_after(&job, count);
             }
             recoder.ended(
                 &job,
@@ -64,10 +64,10 @@ pub(super) async fn run<E: DaemonEnv>(service: Service<E>) {
         let mut pause = round_pause(&shared.options);
         if let Some(term) = term.filter(|_| shared.raft.is_followed()) {
             match round(&shared, term, &mut recoder).await {
-                Ok((jobs, goes_on)) => {
+                Ok((jobs, has_more)) => {
                     let timeout = shared.options.recoding.lease / 3;
                     running.extend(jobs.into_iter().map(|job| perform(shared.caller.clone(), job, timeout)));
-                    pause = if goes_on { Duration::ZERO } else { pause };
+                    pause = if has_more { Duration::ZERO } else { pause };
                 }
                 Err(failure) => {
                     debug!(%failure, "a round of recodings was aborted");
@@ -96,7 +96,7 @@ async fn round<E: DaemonEnv>(
     term: u64,
     recoder: &mut Recoder,
 ) -> Result<(Vec<Job>, bool), Failure> {
-    if !shared.read_local(|state| state.totals().has_recoded || state.conversions().next().is_some()) {
+    if !shared.raft.replica().read(|state, kv| Recoder::is_needed(state, kv)).map_err(failed)? {
         return Ok((Vec::new(), false));
     }
     let is_metadata_short = shared.space.room.lock().is_short();
@@ -122,7 +122,7 @@ async fn round<E: DaemonEnv>(
             break;
         }
     }
-    Ok((decisions.jobs, decisions.goes_on))
+    Ok((decisions.jobs, decisions.has_more))
 }
 
 /// Has the first node write the new extents, and the second node compare them.

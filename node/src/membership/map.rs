@@ -72,8 +72,7 @@ pub(crate) struct Placement {
 
 impl Placement {
     pub(crate) fn parse(wire: wire::Placement) -> Result<Self, InvalidInput> {
-        let geometry =
-            Geometry::new(wire.k, wire.m, wire.shard_bytes)?.with_local_groups(wire.local_groups)?;
+        let geometry = Geometry::of_placement(&wire)?;
         if wire.places.len() != geometry.slots() {
             return Err(InvalidInput::new(format!(
                 "group {} has {} places, expected {}",

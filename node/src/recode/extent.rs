@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use codec::{Codec, ExtentLayout};
+use codec::{Codec, ExtentLayout, RecodedStripe};
 use env::rpc::{Reply, Target};
 use env::{DaemonEnv, Expect, Priority};
 use futures_util::future::try_join_all;
@@ -19,13 +19,6 @@ use crate::run::{ExpectedShard, bytes_of, runs, shards_of};
 
 /// How long a disk may take for a shard, which waits behind clients and repairs.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// An encoded stripe. Shards and checksums are in the order of the slots.
-pub(super) struct NewStripe {
-    pub(super) shards: Vec<Bytes>,
-    pub(super) checksums: Vec<Vec<u32>>,
-    pub(super) hint: Bytes,
-}
 
 /// An extent on the disks that the leader has named. No other disk is asked, since the statement is about these.
 pub(super) struct RemoteExtent<'a, E: DaemonEnv> {
@@ -75,7 +68,7 @@ impl<'a, E: DaemonEnv> RemoteExtent<'a, E> {
     pub(super) async fn write(
         &self,
         run: &[ExpectedShard],
-        stripes: &[NewStripe],
+        stripes: &[RecodedStripe],
         tag: TenantTag,
     ) -> Result<(), Failure> {
         let mut writes = Vec::new();
@@ -89,7 +82,7 @@ impl<'a, E: DaemonEnv> RemoteExtent<'a, E> {
                     tenant_tag: tag.0,
                     block_crc32c: checksums.clone(),
                     hint: stripe.hint.clone(),
-                    grant: Bytes::new(),
+                    ..Default::default()
                 };
                 writes.push(self.write_shard(disk, write, bytes.clone()));
             }
@@ -114,7 +107,7 @@ impl<'a, E: DaemonEnv> RemoteExtent<'a, E> {
     pub(super) async fn compare(
         &self,
         run: &[ExpectedShard],
-        stripes: &[NewStripe],
+        stripes: &[RecodedStripe],
         tag: TenantTag,
     ) -> Result<(), Failure> {
         for ((first, stripe), found) in run.iter().zip(stripes).zip(self.read(run).await?) {

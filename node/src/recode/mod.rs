@@ -9,14 +9,13 @@ mod source;
 
 use bytes::Bytes;
 use env::{AlignedBuf, DaemonEnv, Net, Rng};
-use proto::hint::{matrix, with_digests};
 use proto::limits::SWAPS_MAX;
 use proto::prost::Message;
 use proto::{DiskId, ExtentId, Failure, InvalidInput, ObjectHint, Statement, Timestamp, wire};
 
 use crate::node::Node;
 use crate::run::runs;
-use extent::{NewStripe, RemoteExtent};
+use extent::RemoteExtent;
 use source::Source;
 
 /// Recodings take their turns at the memory of repairs like one more disk. No disk has this id.
@@ -76,7 +75,8 @@ async fn recode<E: DaemonEnv>(
             let mut stripes = Vec::with_capacity(run.len());
             for shard in run {
                 let bytes = source.take(new.layout.stripe_bytes(shard.name.stripe).unwrap_or(0)).await?;
-                stripes.push(encode(&new.codec, bytes, hint.as_ref())?);
+                let stripe = new.codec.recode(bytes, hint.as_ref(), AlignedBuf::uncleared);
+                stripes.push(stripe.map_err(|error| InvalidInput::new(error.to_string()))?);
             }
             if writes {
                 new.write(run, &stripes, source.tenant_tag).await?;
@@ -87,23 +87,4 @@ async fn recode<E: DaemonEnv>(
         hint.iter_mut().for_each(|hint| hint.extent_offset += new.layout.extent_bytes());
     }
     Ok(())
-}
-
-/// Encodes a stripe. If the old extent names no object, the new hint has only the digests.
-fn encode(codec: &codec::Codec, bytes: Bytes, hint: Option<&ObjectHint>) -> Result<NewStripe, InvalidInput> {
-    let geometry = codec.geometry();
-    let narrow = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    let hint = hint.map(|old| ObjectHint {
-        stripe_bytes: narrow(bytes.len()),
-        k: narrow(geometry.k()),
-        m: narrow(geometry.m()),
-        shard_bytes: narrow(geometry.shard_bytes()),
-        matrix: matrix(geometry.local_groups()),
-        ..old.clone()
-    });
-    let (stripe, checksums, digests) = codec
-        .encode_with_digests(bytes, AlignedBuf::uncleared)
-        .map_err(|error| InvalidInput::new(error.to_string()))?;
-    let hint = with_digests(&hint.map(|hint| hint.encode()).unwrap_or_default(), digests.as_slice());
-    Ok(NewStripe { shards: stripe.into_shards(), checksums, hint })
 }

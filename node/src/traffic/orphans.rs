@@ -38,8 +38,11 @@ pub(super) async fn list<E: DaemonEnv>(
     }
     let next = Some((*names.last().unwrap_or(&first)).into());
     let mut reply = wire::ListOrphansReply { next, ..Default::default() };
-    // The extents of a recoding are no puts. An older `clusterctl` would take a part of an object for a new version.
-    names.retain(|name| !known.contains(&name.extent) && !name.extent.is_of_recoding());
+    // An older `clusterctl` asks for no recoded extents. It would take a part of an object for a new version.
+    let until_ms = |id: ExtentId| if id.is_of_recoding() { call.recoded_until_ms } else { call.until_ms };
+    names.retain(|name| {
+        !known.contains(&name.extent) && name.extent.granted().as_millis() <= until_ms(name.extent)
+    });
     for some in names.chunks(READS_AT_ONCE) {
         let reads: Vec<_> = some.iter().map(|name| store.header(*name, Priority::Repair)).collect();
         for header in try_join_all(reads).await? {
@@ -66,6 +69,7 @@ async fn next_names<E: DaemonEnv>(
     let after = call.after.clone().map(ShardName::try_from).transpose()?;
     let extent = ExtentId::new(Timestamp::from_millis(call.since_ms), 0);
     let limit = node.options.page_length(PAGE_SHARDS) as usize;
+    let until_ms = call.until_ms.max(call.recoded_until_ms);
     for group in store.groups()? {
         if after.is_some_and(|after| group < after.group) {
             continue;
@@ -73,7 +77,7 @@ async fn next_names<E: DaemonEnv>(
         let start = ShardName { group, extent, stripe: StripeIndex(0), slot: SlotIndex(0) };
         let page = store.list(group, after.max(Some(start)), limit).await?;
         let names = page.shards.into_iter().map(|stat| stat.name);
-        let names: Vec<_> = names.filter(|name| name.extent.granted().as_millis() <= call.until_ms).collect();
+        let names: Vec<_> = names.filter(|name| name.extent.granted().as_millis() <= until_ms).collect();
         if !names.is_empty() {
             return Ok(names);
         }

@@ -79,7 +79,11 @@ impl<E: DaemonEnv> ShardService<E> {
         let (disk, epoch) = (DiskId(call.disk), Epoch(call.epoch));
         let tenant_tag = TenantTag(call.tenant_tag);
         check_tenant(&incoming.peer, tenant_tag)?;
-        self.check_grant(&incoming.peer, &call.grant, Scope::Write(name.extent.granted()))?;
+        if call.is_salvage {
+            Box::pin(self.check_salvage(&incoming.peer, &name)).await?;
+        } else {
+            self.check_grant(&incoming.peer, &call.grant, Scope::Write(name.extent.granted()))?;
+        }
         if call.hint.len() > HINT_BYTES_MAX {
             return Err(invalid(format!("a hint of {} bytes", call.hint.len())));
         }
@@ -98,7 +102,11 @@ impl<E: DaemonEnv> ShardService<E> {
         if self.0.repair.vacating.slot(store.superblock().uuid, name.group) == Some(name.slot) {
             return Err(busy_dropping(name.group));
         }
-        let priority = self.admit_writer(&incoming.peer, &name, &store)?;
+        let priority = if call.is_salvage {
+            Priority::Client
+        } else {
+            self.admit_writer(&incoming.peer, &name, &store)?
+        };
         let spent = self.0.traffic.writes.spend(disk, shard_bytes).await?;
         let mut shard = NewShard::new(name, epoch, tenant_tag, shard_bytes)?;
         shard = shard.with_code(code).with_hint(call.hint)?;
@@ -122,6 +130,22 @@ impl<E: DaemonEnv> ShardService<E> {
         };
         let written = self.0.finish("write-shard", work).await??;
         Ok(Answer::new(Reply::WriteShard(acknowledge(&written))))
+    }
+
+    /// A restored state may name extents whose shards a recoding has released. An operator may then write them again. The store
+    /// replaces no intact shard.
+    async fn check_salvage(&self, peer: &Identity, name: &ShardName) -> Result<(), Failure> {
+        if peer.role() == Role::Operator {
+            let extent = name.extent.to_wire();
+            let trace = wire::TraceExtent { group: name.group.0, extent: extent.clone() };
+            let found = self.0.membership.ask(trace).await?;
+            if found.is_salvaging && found.current.iter().any(|current| current.id == extent) {
+                return Ok(());
+            }
+        }
+        let text =
+            "only an operator writes a committed extent again, in the days after a restore of the metadata";
+        Err(Failure::new(ErrorCode::Forbidden, text))
     }
 
     /// Nodes write the new extents of recodings, and clients all others. A recoding stops before the disk is short of space, or a

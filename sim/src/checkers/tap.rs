@@ -55,6 +55,9 @@ impl CheckingTap {
         let Some(mut request) = parse::<wire::Request>(sent.bytes) else { return Verdict::Pass };
         let Some(mut call) = request.call.take() else { return Verdict::Pass };
         let mut state = lock(&self.traffic.state);
+        if let Some(text) = state.room.request(cluster.world.now(), sent.from, &call) {
+            cluster.findings.report(&cluster.world, Kind::Correctness, super::recoding::NAME, text);
+        }
         let changed = state.mutation.as_mut().is_some_and(|mutation| mutation.request(&mut call));
         let is_late = cluster.late.is_odd(sent.from);
         let broken = state.note_request(sent, &call, is_late);
@@ -109,6 +112,9 @@ impl CheckingTap {
         }
         let changed = changed || is_old;
         state.note_reply(sent.to, &asked.call, &result);
+        if let (Call::Heartbeat(beat), Reply::Heartbeat(_)) = (&asked.call, &result) {
+            state.room.acknowledged(cluster.world.now(), sent.from, beat);
+        }
         if matches!(result, Reply::CompleteUpload(_) | Reply::CopyObject(_)) && !cluster.late.is_odd(sent.to)
         {
             cluster.late.remember_done(sent, &asked.call);

@@ -63,9 +63,14 @@ fn has_state(meta: &MetaHost) -> bool {
     applied().is_some()
 }
 
-/// Makes a full backup, and returns its file.
+/// Makes a full backup for which recodings keep their old extents, and returns its file.
 pub(crate) async fn back_up(cluster: &Cluster, draws: &Stream) -> Bytes {
     cluster.faults.keeps_backup.store(true, std::sync::atomic::Ordering::Relaxed);
+    back_up_unkept(cluster, draws).await
+}
+
+/// Makes a full backup of which operators keep only a copy, without telling the cluster.
+pub(crate) async fn back_up_unkept(cluster: &Cluster, draws: &Stream) -> Bytes {
     loop {
         match try_to_back_up(cluster, draws).await {
             Ok(file) => return file,

@@ -23,7 +23,8 @@ const ONLY_NODES: &str =
 const ONLY_SERVERS: &str = "witness witness-disks raft-vote raft-append raft-snapshot raft-hand-over raft-join raft-offer \
     raft-file raft-try raft-read-index recode-extents";
 const ONLY_DAEMONS: &str = "note-calls";
-const REPAIRS: &str = "write-shard read-shard list-shards node-info get-placement list-group-extents";
+const REPAIRS: &str =
+    "write-shard read-shard list-shards node-info get-placement list-group-extents trace-extent";
 /// Backups, drills and monitoring use the certificate of a metadata server.
 const UPKEEP: &str = "begin-backup read-backup note-backup note-kept-backups get-object read-shard list-shards node-info list-tenants get-status";
 /// Another site reads all rows and bytes.

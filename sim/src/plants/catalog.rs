@@ -532,6 +532,18 @@ pub const ALL: &[Plant] = &[
         Mechanism::Guard(DisabledGuard::SwapsUnverified),
         "small,lying-meta,recode,lie=forged-swaps,healing-s=60",
     ),
+    plant(
+        "release-needs-no-unanimity",
+        "a node drops a released extent although one voter still keeps it",
+        Mechanism::Guard(DisabledGuard::VoterNotAsked),
+        "small,lying-meta,recode,lie=forked-logs,healing-s=60",
+    ),
+    plant(
+        "recoding-ignores-room",
+        "a recoding goes on although the disks are more than 75 % full",
+        Mechanism::Request(recode::recoding_ignores_room),
+        "small,storm-only,metas=1,recode,keys=1000,size-kb=1000,storm-s=45",
+    ),
 ];
 
 const fn plant(

@@ -70,6 +70,7 @@ pub(crate) enum DisabledGuard {
     ApprovalsUnverified,
     PurgeUnproven,
     SwapsUnverified,
+    VoterNotAsked,
     FormerMemberCounts,
 }
 

@@ -45,3 +45,13 @@ pub(super) fn get_keeps_old_extents(memory: &mut BugState, asked: &Call, reply: 
     }
     std::mem::replace(found, first.clone()) != *first
 }
+
+/// The leader takes each disk for at most a quarter full.
+pub(super) fn recoding_ignores_room(_: &mut BugState, call: &mut Call) -> bool {
+    let Call::Heartbeat(beat) = call else { return false };
+    for disk in &mut beat.disks {
+        disk.used_bytes = disk.used_bytes.min(disk.capacity_bytes / 4);
+        disk.full = false;
+    }
+    true
+}

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::salvage::{Event, MARK, Options, Salvage};
+use backup::salvage::{Event, Fate, MARK, Options, Salvage};
 use bytes::Bytes;
 use client::{Bucket, GetError, ObjectInfo};
+use env::KvRead;
 use futures_util::future::OptionFuture;
 use meta::state::db::tables;
 use proto::limits::INLINE_BYTES_MAX;
@@ -20,7 +21,7 @@ use super::attack::contents::rows;
 use crate::faults::restores;
 use crate::history::verify;
 use crate::model::{Checked, ensure, message, same};
-use crate::world::cluster::{BUCKET, Cluster, MetaHost, TENANT};
+use crate::world::cluster::{BUCKET, Cluster, MISBEHAVING_BUCKET, MetaHost, TENANT};
 use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle::{self, Committed, Metadata, metadata};
@@ -45,7 +46,11 @@ pub(super) struct Backup {
 pub(super) async fn back_up(cluster: &Cluster) -> Backup {
     let draws = cluster.world.stream("backup");
     cluster.world.sleep(Duration::from_millis(draws.below(millis(cluster.plan.storm)))).await;
-    let file = restores::back_up(cluster, &draws).await;
+    let file = if draws.chance(400_000) {
+        restores::back_up_unkept(cluster, &draws).await
+    } else {
+        restores::back_up(cluster, &draws).await
+    };
     cluster.faults.note_work(FaultClass::Salvage);
     Backup { file, ended: cluster.world.now() }
 }
@@ -103,7 +108,7 @@ async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked<client::Cluste
     };
     let lost =
         Vec::from_iter(alive.values().filter(|info| is_later(info) && info.size > INLINE_BYTES_MAX as u64));
-    persist(cluster, async || salvage(cluster, &operator, &bucket, &lost).await).await?;
+    persist(cluster, async || salvage(cluster, &operator, &bucket, &lost, &before).await).await?;
     compare_salvaged(cluster, &originals)?;
     for info in
         alive.values().filter(|info| restored.get(&info.key).is_some_and(|it| it.version == info.version))
@@ -220,6 +225,7 @@ async fn salvage(
     operator: &client::Cluster<SimEnv>,
     bucket: &Bucket<SimEnv>,
     lost: &[&ObjectInfo],
+    before: &Metadata,
 ) -> Checked {
     let sealing = Some(lock(&cluster.sealing).clone());
     let options = Options { sealing, takes_open_ends: true, ..Options::default() };
@@ -239,6 +245,33 @@ async fn salvage(
             info.key
         );
         cluster.world.probe("a salvage took an object back");
+    }
+    fates.retain(|(_, fate)| matches!(fate, Fate::Rebuilt | Fate::Failed(_)));
+    are_rebuilt(cluster, before).map_err(|error| format!("{error}; the salvage says {fates:?}").into())
+}
+
+/// The extents that were released after the backup have shards again, if the restored map has a disk for each of their slots.
+fn are_rebuilt(cluster: &Cluster, before: &Metadata) -> Checked {
+    let latest = metadata(cluster)?;
+    let disks = oracle::disks(cluster);
+    let exists = |disk| latest.disk_uuid(disk).is_some_and(|uuid| disks.by_uuid.contains_key(&uuid));
+    // The shards of misbehaving clients have no hints.
+    let buckets = rows::<wire::BucketRow>(&latest.rows.kv, tables::BUCKETS, &tables::whole_table());
+    let has_hints = |id| !buckets.iter().any(|(_, row)| row.id == id && row.name == MISBEHAVING_BUCKET);
+    for extent in
+        latest.committed().iter().filter(|it| it.group.disks().all(exists) && has_hints(it.row.bucket))
+    {
+        let key = tables::extent_key(extent.group.id, extent.id);
+        let has = |state: &Metadata, table| state.rows.kv.get(table, &key).is_ok_and(|row| row.is_some());
+        if has(before, tables::RECODED) && !has(before, tables::EXTENTS) && !has(&latest, tables::RECODED) {
+            ensure!(
+                latest.is_decodable(&disks, extent),
+                "extent {} of {:?} is not rebuilt",
+                extent.id,
+                extent.row.key
+            );
+            cluster.world.probe("a salvage rebuilt a recoded extent");
+        }
     }
     Ok(())
 }

@@ -49,6 +49,7 @@ pub(crate) enum Lie {
     ForgedFullness,
     ForgedSwaps,
     ForgedForwarding,
+    ForkedLogs,
     RemovedMembers,
     Snapshot,
 }

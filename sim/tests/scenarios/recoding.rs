@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use backup::salvage::{Event, Fate, Options, Salvage};
 use bytes::Bytes;
 use client::{Admin, Bucket};
 use proto::wire::change_request::Change;
@@ -15,7 +16,7 @@ use sim::world::plan::{NodePlan, Plan};
 use simhost::net::{Link, Sent, Tap, Verdict};
 use simhost::{Death, SimEnv};
 
-use super::{scenario, small};
+use super::{restores, scenario, small};
 
 const SECOND: Duration = Duration::from_secs(1);
 const STRIPE: usize = 4 << 16;
@@ -128,6 +129,98 @@ fn a_profile_is_emptied_and_removed() {
             "{:?}",
             report.findings
         );
+    });
+}
+
+/// Runs a salvage, and returns its results.
+async fn fates(operator: &client::Cluster<SimEnv>, is_dry: bool) -> Vec<Fate> {
+    let mut fates = Vec::new();
+    let note = |event| {
+        if let Event::Version(found) = event {
+            fates.push(found.fate);
+        }
+    };
+    let options = Options { is_dry, ..Options::default() };
+    Salvage::new(operator.clone(), options).await.unwrap().run(note).await.unwrap();
+    fates
+}
+
+/// The restored backup names extents that were released since: those of the clients, or those of an earlier recoding. A salvage
+/// writes them again, and takes back a put of which only recoded shards are left.
+#[test]
+fn an_older_copy_of_a_backup_is_restored() {
+    for turns_back in [false, true] {
+        scenario(plan(64 << 20), async |cluster, world| {
+            let sizes = [5_000, STRIPE, 14 * STRIPE + 7, 900_000];
+            let admin = cluster.admin().await.unwrap();
+            admin.request_change(Change::NeedsGrants(true)).await.unwrap();
+            fill(cluster, sizes[..3].to_vec()).await;
+            if turns_back {
+                begin(cluster).await;
+                let id = waits(cluster, "running puts", true).await.id;
+                let state = wire::TaskState::Cancelled.into();
+                admin.set_task(wire::SetTask { id, state, ..Default::default() }).await.unwrap();
+            }
+            sim::faults::leap(cluster);
+            world.sleep(15 * SECOND).await;
+            let (_, file) = restores::back_up(cluster, None).await;
+            fill(cluster, [sizes[3]]).await;
+            if turns_back {
+                let order = wire::Recode { from: "other".into(), to: PROFILE.into(), ..Default::default() };
+                admin.request_change(Change::Recode(order)).await.unwrap();
+            } else {
+                begin(cluster).await;
+            }
+            waits(cluster, "running puts", true).await;
+            world.sleep(15 * SECOND).await;
+            cluster.metas().iter().for_each(|meta| restores::lose_disk(meta));
+            restores::restore(cluster, &cluster.metas()[0], &[file]).await;
+            let restart_nodes = async || {
+                cluster.nodes().iter().for_each(|node| node.process.kill(Death::Power, SECOND));
+                world.sleep(30 * SECOND).await;
+            };
+            restart_nodes().await;
+
+            let operator = cluster.operator().await.unwrap();
+            let scrub = wire::BeginTask { kind: wire::TaskKind::Scrub.into(), ..Default::default() };
+            operator.admin().begin_task(scrub).await.unwrap();
+            world.sleep(60 * SECOND).await;
+            let expected = [Fate::Rebuilt, Fate::Rebuilt, Fate::Rebuilt, Fate::TakenBack { replaces: false }];
+            assert_eq!(fates(&operator, true).await, expected);
+            assert_eq!(fates(&operator, false).await, expected);
+            assert_eq!(fates(&operator, false).await, [Fate::AlreadyBack]);
+            let bucket = small::bucket(cluster).await;
+            for _ in 0..2 {
+                for size in sizes {
+                    let mut stream =
+                        bucket.get(&size.to_string().parse().unwrap(), Default::default()).await.unwrap();
+                    let mut read = Vec::new();
+                    while let Some(piece) = stream.next().await.unwrap() {
+                        read.extend_from_slice(&piece);
+                    }
+                    assert!(read == content(size), "{size}");
+                }
+                restart_nodes().await;
+            }
+            assert!(
+                oracle::latest(cluster).unwrap().committed().iter().all(|extent| extent.row.missing == 0)
+            );
+        });
+    }
+}
+
+/// Without a restore, an operator cannot fill a slot of a committed extent.
+#[test]
+fn only_a_salvage_writes_committed_extents() {
+    scenario(plan(64 << 20), async |cluster, _| {
+        fill(cluster, [STRIPE]).await;
+        let shard =
+            oracle::disks(cluster).by_uuid.values().find_map(|disk| disk.shards.keys().next().copied());
+        let write = wire::WriteShard { shard: shard.map(Into::into), is_salvage: true, ..Default::default() };
+        let node = &cluster.nodes()[0];
+        let written =
+            cluster.admin().await.unwrap().write_shard(&node.address(), node.id, write, content(1)).await;
+        assert!(written.unwrap_err().to_string().contains("after a restore"));
     });
 }
 

@@ -54,7 +54,7 @@ async fn put_round(cluster: &Cluster, objects: &mut Objects, round: u8) {
 }
 
 /// Makes a backup, and returns its index and its file.
-async fn back_up(cluster: &Cluster, previous: Option<u64>) -> (u64, Bytes) {
+pub(super) async fn back_up(cluster: &Cluster, previous: Option<u64>) -> (u64, Bytes) {
     let salt = cluster.world.stream("salt");
     let mut writer = Writer::begin(cluster.admin().await.unwrap(), &salt, &key(), previous).await.unwrap();
     assert_eq!(writer.head().after_index, previous.unwrap_or(0));
@@ -69,14 +69,14 @@ async fn back_up(cluster: &Cluster, previous: Option<u64>) -> (u64, Bytes) {
     (writer.head().index, file.into())
 }
 
-fn lose_disk(meta: &MetaHost) {
+pub(super) fn lose_disk(meta: &MetaHost) {
     meta.process.kill(Death::Power, SECOND);
     meta.process.host().kvs().wipe();
 }
 
 /// Restores the files on the machine of `meta`, or its own state if there are none. The power fails at the end of the first attempts,
 /// each time a little later, and the operator types the command again. Returns the number of extents that are reported as lost.
-async fn restore(cluster: &Arc<Cluster>, meta: &MetaHost, files: &[Bytes]) -> u64 {
+pub(super) async fn restore(cluster: &Arc<Cluster>, meta: &MetaHost, files: &[Bytes]) -> u64 {
     let (host, random) = (meta.process.host(), cluster.world.stream("restore"));
     let (mut lost, mut operations) = (None, 0);
     meta.process.want(false);

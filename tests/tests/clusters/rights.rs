@@ -175,6 +175,7 @@ async fn grants(cluster: &TestCluster) {
                     tenant_tag: TenantTag::of(bucket.tenant()).0,
                     block_crc32c: vec![crc.finish()],
                     grant,
+                    is_salvage: false,
                     hint: Bytes::new(),
                 };
                 (write.into_call(), payload)

@@ -138,6 +138,12 @@ fn a_salvage_meets_each_feature() {
     run("recoveries.Salvage", &[]);
 }
 
+/// A salvage rebuilds the recoded versions of a backup that is older than all kept ones.
+#[test]
+fn an_older_copy_of_a_backup_loses_no_recoded_version() {
+    run("older_backup.OlderBackup", &[]);
+}
+
 /// Each rule of the table "Import" in `docs/internals/recoveries.md` holds.
 #[test]
 fn an_import_meets_each_feature() {

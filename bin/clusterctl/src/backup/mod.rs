@@ -165,7 +165,14 @@ async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
     let place = if arguments.in_cluster {
         format!("bucket {}/{}", session.tenant().await?.name(), arguments.to.display())
     } else {
-        format!("{}, written by {}", arguments.to.canonicalize()?.display(), session.identity()?)
+        let system = rustix::system::uname();
+        let directory = arguments.to.canonicalize()?;
+        format!(
+            "{}:{}, written by {}",
+            system.nodename().to_string_lossy(),
+            directory.display(),
+            session.identity()?
+        )
     };
     // Older servers do not know the call.
     if head

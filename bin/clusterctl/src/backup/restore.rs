@@ -243,7 +243,7 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
     if losses.recoded > 0 || losses.has_map_changed {
         lines.push(format!(
             "recoded  {} in the groups of this state. If data was recoded and this backup is older than those that `meta backup` \
-             keeps, the restore loses that data: see \"Backups\" in docs/recode.md",
+             keeps, `clusterctl salvage` has to rebuild that data within 7 days: see \"Backups\" in docs/recode.md",
             count(losses.recoded, "extent")
         ));
     }

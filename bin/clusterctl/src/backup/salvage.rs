@@ -74,7 +74,7 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
     };
     if dry_run || !yes {
         let plan = pass(session.format, &cluster, Options { is_dry: true, ..options.clone() }).await?;
-        if dry_run || !plan.counts.contains_key(TAKEN_BACK) {
+        if dry_run || ![TAKEN_BACK, REBUILT].iter().any(|fate| plan.counts.contains_key(fate)) {
             return Ok(plan.print(session.format));
         }
         if session.format == Format::Text {
@@ -143,6 +143,7 @@ async fn settings(
 }
 
 const TAKEN_BACK: &str = "taken_back";
+const REBUILT: &str = "rebuilt";
 const COVERED: &str = "covered";
 const OPEN_END: &str = "open_end";
 const INCOMPLETE: &str = "incomplete";
@@ -159,6 +160,8 @@ fn describe(fate: &Fate, is_dry: bool) -> (&'static str, String) {
         }
         Fate::TakenBack { replaces: false } => (TAKEN_BACK, "taken back"),
         Fate::TakenBack { replaces: true } => (TAKEN_BACK, "taken back, and has replaced an older object"),
+        Fate::Rebuilt if is_dry => (REBUILT, "can be rebuilt from its recoded shards"),
+        Fate::Rebuilt => (REBUILT, "rebuilt from its recoded shards"),
         Fate::AlreadyBack => ("already_back", "already back"),
         Fate::Superseded => ("superseded", "not needed: the key was written or deleted later"),
         Fate::Covered => (COVERED, "left out: the key has a version from after the restore"),
@@ -185,6 +188,7 @@ struct Report {
     /// The number of versions, by the name of their fate.
     counts: BTreeMap<&'static str, u64>,
     bytes: u64,
+    rebuilt_bytes: u64,
     /// The buckets that get objects, and the lines about their settings.
     buckets: BTreeSet<(TenantName, BucketName)>,
     settings: Vec<String>,
@@ -205,6 +209,9 @@ impl Report {
             self.bytes = self.bytes.saturating_add(*bytes);
             self.buckets.insert((name.tenant.clone(), name.bucket.clone()));
             self.lacks_identity |= !has_identity;
+        }
+        if result == REBUILT {
+            self.rebuilt_bytes = self.rebuilt_bytes.saturating_add(*bytes);
         }
         if result == LATER_TENANT {
             self.reused_names.insert(name.tenant.to_string());
@@ -237,6 +244,17 @@ impl Report {
             time(self.restoration.state_ms),
             selection.into_iter().flatten().collect::<String>(),
         )
+    }
+
+    /// The line about the versions whose shards a recoding had released.
+    fn rebuilt(&self) -> Option<String> {
+        let versions = count(*self.counts.get(REBUILT)?, "recoded version");
+        let bytes = size(self.rebuilt_bytes);
+        Some(if self.is_dry {
+            format!("can rebuild {versions}, {bytes}, which cannot be read until then")
+        } else {
+            format!("rebuilt {versions}, {bytes}; to complete and check their shards: clusterctl scrub start")
+        })
     }
 
     /// The reasons why objects may still be missing, each with its remedy.
@@ -290,7 +308,7 @@ impl Report {
             .map(|(disk, problem)| json!({ "disk": disk, "problem": problem }));
         let json = json!({
             "dry_run": self.is_dry, "whole": problems.is_empty(), "state_ms": self.restoration.state_ms, "kept_until_ms": until_ms,
-            "counts": self.counts, "bytes": self.bytes, "versions": self.versions,
+            "counts": self.counts, "bytes": self.bytes, "rebuilt_bytes": self.rebuilt_bytes, "versions": self.versions,
             "versions_unlisted": self.counts.values().sum::<u64>() - self.versions.len() as u64,
             "missing_buckets": self.missing_buckets, "reused_names": self.reused_names, "silent_disks": Vec::from_iter(silent),
             "shards_without_hint": self.summary.nameless_shards, "problems": problems, "settings": self.settings,
@@ -307,7 +325,7 @@ impl Report {
                 "some shards have only the name of their tenant: if the name has passed to another customer since, check whose they are".to_owned()
             });
             let kept = (!self.has_ended).then(|| format!("the nodes keep the shards until {}", time(until_ms)));
-            let lines = [self.headline()].into_iter().chain(problems.clone()).chain(self.settings.clone()).chain(limits).chain(unidentified).chain(kept);
+            let lines = [self.headline()].into_iter().chain(self.rebuilt()).chain(problems.clone()).chain(self.settings.clone()).chain(limits).chain(unidentified).chain(kept);
             Vec::from_iter(lines).join("\n")
         });
         if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -11,7 +11,7 @@ pub(super) fn progress(task: &wire::Task, pace: Option<&wire::TaskPace>) -> Stri
     let bytes = format!("{} of {}", size(task.bytes_done), size(task.bytes_total));
     let mut text = match &task.recoding {
         Some(recoding) if task.is_active() => {
-            format!("{bytes}, {} still with old shards, too", size(recoding.kept_bytes))
+            format!("{bytes}, old shards of {} are kept", size(recoding.kept_bytes))
         }
         Some(_) => format!("{}, {bytes}", count(task.slots_done, "extent")),
         None => format!("{} of {} {}s, {bytes}", task.slots_done, task.slots_total, unit(task.kind())),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
-use proto::limits::{GRANT_MS, RECODE_KEEP_MS};
+use proto::limits::{FORMER_PROFILE_MS, RECODE_KEEP_MS};
 use proto::time::Period;
 use proto::wire::change_request::Change;
 use proto::{BucketName, ProfileName, wire};
@@ -154,7 +154,7 @@ fn seconds(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> Option<u64> {
     let mut room = plan.room_bytes;
     let mut seconds = if left > 0 { keep_s } else { 0 };
     // Running puts may use the old profile.
-    let seconds_min = if plan.buckets > 0 { 2 * GRANT_MS / 1000 } else { 0 };
+    let seconds_min = if plan.buckets > 0 { FORMER_PROFILE_MS / 1000 } else { 0 };
     for _ in 0..ROUNDS_MAX {
         let copying = left.min(room).checked_div(plan.bytes_per_s)?;
         if left <= room {
@@ -225,6 +225,12 @@ fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {
         ),
         labelled("time", &time),
     ];
+    if order.keep_ms < RECODE_KEEP_MS {
+        lines.push(labelled(
+            "approval",
+            "under the two-person rule, a second operator has to approve this --keep-old",
+        ));
+    }
     if plan.is_weaker {
         lines.push(labelled(
             "warning",

@@ -44,13 +44,16 @@ pub(super) struct Shard {
     pub(super) hint: Option<usize>,
 }
 
+/// The shards of each stripe.
+pub(super) type Stripes = BTreeMap<StripeName, Vec<Shard>>;
+
 /// All shards and hints that were found, without the bytes of the shards.
 #[derive(Debug, Default)]
 pub struct Inventory {
     /// Each distinct hint, or the error in it.
     pub(super) hints: Vec<Result<Arc<ObjectHint>, String>>,
     numbers: BTreeMap<(TenantTag, Bytes), usize>,
-    pub(super) stripes: BTreeMap<StripeName, Vec<Shard>>,
+    pub(super) stripes: Stripes,
     /// Shards in the log whose record cannot be read.
     pub unreadable: u64,
 }
@@ -65,6 +68,24 @@ impl Inventory {
         let shard = Shard { slot: name.slot, disk, shard_bytes: found.shard_bytes, hint };
         let stripe = StripeName { group: name.group, extent: name.extent, stripe: name.stripe, tag };
         self.stripes.entry(stripe).or_default().push(shard);
+    }
+
+    /// Removes the recoded stripes. Returns them by the extent that the client has written, each time with one of their hints.
+    pub(super) fn take_recoded(&mut self) -> BTreeMap<(GroupId, ExtentId), (Arc<ObjectHint>, Stripes)> {
+        let mut recoded = BTreeMap::new();
+        self.stripes.retain(|stripe, shards| {
+            let mut hints = shards.iter().filter_map(|shard| self.hints.get(shard.hint?)?.as_ref().ok());
+            if stripe.extent.is_of_recoding()
+                && let Some(hint) = hints.next()
+                && let Some(origin) = &hint.origin
+                && let Ok(id) = ExtentId::from_wire(&origin.extent)
+            {
+                let entry = recoded.entry((GroupId(origin.group), id));
+                entry.or_insert_with(|| (hint.clone(), Stripes::new())).1.insert(*stripe, shards.clone());
+            }
+            !stripe.extent.is_of_recoding()
+        });
+        recoded
     }
 
     fn number(&mut self, tag: TenantTag, hint: Bytes) -> usize {

@@ -6,6 +6,7 @@
 //! restore, and that the metadata lacks (`search`). For each key, `decide` chooses the versions to take back. Their shards are read
 //! from whichever disks have them, and the bytes are put again like those of any object (`put_back`). So the cluster map of the
 //! lost puts does not matter, and the old shards remain orphans.
+//! The shards of a recoding may also have the bytes of an extent that the restored state names, which `rebuild` writes again.
 //!
 //! A salvage keeps no state. Each object that it puts has the id of the lost put in its user metadata, and is put on the condition
 //! that its key has not changed. So a salvage can be interrupted, repeated, and run while clients work.
@@ -16,7 +17,10 @@ mod owners;
 pub mod plan;
 mod put_back;
 pub mod read;
+mod rebuild;
 mod search;
+
+use std::ops::RangeInclusive;
 
 use client::{Bucket, Cluster, Precondition};
 use env::Env;
@@ -83,6 +87,8 @@ pub enum Fate {
         /// The key had an object.
         replaces: bool,
     },
+    /// The metadata has the version, but a recoding has released its shards. They were written again, or would be in a dry run.
+    Rebuilt,
     /// An earlier salvage has taken the version back.
     AlreadyBack,
     /// The key has a newer object, or was deleted later.
@@ -190,19 +196,29 @@ impl<E: Env> Salvage<E> {
         self.restoration.orphans_kept_until_ms.saturating_sub(ORPHANS_KEPT_MS)
     }
 
+    /// The times at which the write leases of the lost puts have begun.
+    fn lost_leases_ms(&self) -> RangeInclusive<u64> {
+        let before_ms = self.options.before.map_or(u64::MAX, |before| before.as_millis().saturating_sub(1));
+        self.restoration.state_ms.saturating_sub(proto::limits::GRANT_MS)..=self.restored_ms().min(before_ms)
+    }
+
     /// Takes the objects back. If the future is dropped, some are back, and the others are unchanged.
     ///
     /// # Errors
     ///
     /// When the metadata service stops answering. The failure of a single object is its [`Fate`].
     pub async fn run(&self, mut tell: impl FnMut(Event)) -> Result<Summary, Error> {
-        let since_ms = self.restoration.state_ms.saturating_sub(proto::limits::GRANT_MS);
-        let before_ms = self.options.before.map_or(u64::MAX, |before| before.as_millis().saturating_sub(1));
-        let period = (since_ms, self.restored_ms().min(before_ms));
+        let (since_ms, until_ms) = self.lost_leases_ms().into_inner();
+        let list = wire::ListOrphans {
+            since_ms,
+            until_ms,
+            recoded_until_ms: self.restored_ms(),
+            ..Default::default()
+        };
         let (mut summary, mut from) = (Summary::default(), None);
         loop {
             let mut batch = Batch::new(&self.options, from);
-            self.disks.list(period, &mut batch, &mut summary.silent_disks, &mut tell).await;
+            self.disks.list(&list, &mut batch, &mut summary.silent_disks, &mut tell).await;
             summary.nameless_shards = summary.nameless_shards.max(batch.nameless_shards);
             let mut keys = stream::iter(batch.objects)
                 .map(|(name, (inventory, _))| self.take_key(name, inventory, &batch.last_owners))
@@ -220,12 +236,12 @@ impl<E: Env> Salvage<E> {
     async fn take_key(
         &self,
         name: ObjectName,
-        inventory: Inventory,
+        mut inventory: Inventory,
         last: &LastOwners,
     ) -> Result<Vec<Found>, Error> {
+        let mut all = self.rebuild_recoded(&mut inventory).await?;
         let objects = plan::plan(&inventory, &Filter::default()).objects;
         let mut own = Vec::new();
-        let mut all = Vec::new();
         for version in objects.into_iter().flat_map(|object| object.versions.into_iter().chain(object.lost)) {
             let refusal = self.owners.refusal(last, &name.tenant, version.tenant_created_ms);
             match refusal.filter(|_| !self.options.is_same_customer) {

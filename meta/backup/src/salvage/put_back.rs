@@ -56,7 +56,7 @@ impl<E: Env, D: Disks> Put<'_, E, D> {
         let (size_hint, precondition) = (Some(size_of_stripes(self.stripes)), self.precondition);
         let options = PutOptions { user_metadata, precondition, size_hint, ..PutOptions::default() };
         let facts = with_key(encryption_of(self.stripes)?.1);
-        let source = Stripes::new(self.disks, self.stripes);
+        let source = StripeSource::new(self.disks, self.stripes);
         Ok(self.bucket.put_described(self.key, source, options, facts).await?.0.version)
     }
 
@@ -83,7 +83,7 @@ impl<E: Env, D: Disks> Put<'_, E, D> {
             let ((hinted, encryption), size) = (encryption_of(stripes)?, size_of_stripes(stripes));
             let s3 =
                 encryption.map(|encryption| S3Facts { encryption: Some(encryption), ..Default::default() });
-            let (source, facts) = (Stripes::new(self.disks, stripes), ready(Ok(s3.clone())));
+            let (source, facts) = (StripeSource::new(self.disks, stripes), ready(Ok(s3.clone())));
             self.bucket.put_part(self.key, (upload, number), source, Some(size), hinted, facts).await?;
             parts.insert(number, wire::Part { number, size, s3, modified_ms: 0 });
         }
@@ -137,20 +137,20 @@ fn completed(encryption: Option<Encryption>, parts: &StoredParts) -> S3Facts {
 }
 
 /// The bytes of the stripes of one put. One stripe is in memory at a time.
-struct Stripes<'a, D> {
+struct StripeSource<'a, D> {
     disks: &'a D,
     codecs: read::Codecs,
     waiting: std::slice::Iter<'a, Part>,
     ready: VecDeque<Bytes>,
 }
 
-impl<'a, D> Stripes<'a, D> {
+impl<'a, D> StripeSource<'a, D> {
     fn new(disks: &'a D, stripes: &'a [Part]) -> Self {
         Self { disks, codecs: read::Codecs::default(), waiting: stripes.iter(), ready: VecDeque::new() }
     }
 }
 
-impl<D: Disks> Source for Stripes<'_, D> {
+impl<D: Disks> Source for StripeSource<'_, D> {
     async fn read(&mut self, max: usize) -> Result<Option<Bytes>, SourceError> {
         if self.ready.is_empty()
             && let Some(stripe) = self.waiting.next()

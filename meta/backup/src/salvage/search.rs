@@ -113,15 +113,14 @@ impl<E: Env> NodeDisks<E> {
         Ok(Self { admin, disks })
     }
 
-    /// Adds the shards of a period, in milliseconds of cluster time, to a batch. A disk that fails is added to `silent`.
+    /// Adds the shards that the request selects to a batch. A disk that fails is added to `silent`.
     pub(super) async fn list(
         &self,
-        (since_ms, until_ms): (u64, u64),
+        first_page: &wire::ListOrphans,
         batch: &mut Batch<'_>,
         silent: &mut BTreeMap<DiskId, String>,
         tell: &mut impl FnMut(Event),
     ) {
-        let first_page = wire::ListOrphans { since_ms, until_ms, ..Default::default() };
         let (mut waiting, mut pages, mut done) = (self.disks.iter().enumerate(), FuturesUnordered::new(), 0);
         loop {
             while pages.len() < DISKS_AT_ONCE

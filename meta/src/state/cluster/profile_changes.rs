@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use placement::{FailureDomain, Group, Profile, SlotState, check_hardware};
-use proto::limits::GRANT_MS;
+use proto::limits::FORMER_PROFILE_MS;
 use proto::{BucketId, ByteSize, ErrorCode, ProfileId, Timestamp, wire};
 use wire::outcome::Outcome;
 
@@ -13,9 +13,6 @@ use crate::state::error::{Result, broken, invalid, refuse};
 use crate::state::recode::Source;
 use crate::state::tasks::describe;
 use crate::state::{MetaState, Tx};
-
-/// A put may begin with a grant from before a change of profile, and may then take as long as a grant lasts.
-const FORMER_PROFILE_MS: u64 = 2 * GRANT_MS;
 
 /// The profiles with which a bucket or a vault takes new bytes.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use env::{KvRead, StorageError};
-use proto::wire::{ExtentRef, ForwardingRow};
+use proto::wire::{self, ExtentRef, ForwardingRow};
 use proto::{ExtentId, GroupId};
 
 use super::rows::end_use;
@@ -29,13 +29,18 @@ pub(crate) fn old_of(key: &[u8], row: &ForwardingRow) -> Result<ExtentRef, Stora
 }
 
 impl MetaState {
-    /// The forwarding row with this key. A cluster that has never recoded reads nothing.
+    /// Whether an extent with this id can have a forwarding row. A lookup reads no row that cannot exist.
+    pub(crate) fn may_be_forwarded(&self, extent: ExtentId) -> bool {
+        self.totals.has_recoded && (self.totals.has_recoded_twice || !extent.is_of_recoding())
+    }
+
+    /// The forwarding row with this key.
     pub(crate) fn forwarding(
         &self,
         kv: &dyn KvRead,
         key: &[u8],
     ) -> Result<Option<ForwardingRow>, StorageError> {
-        if self.totals.has_recoded { row(kv, t::RECODED, key) } else { Ok(None) }
+        if self.may_be_forwarded(t::extent_of(key)?.1) { row(kv, t::RECODED, key) } else { Ok(None) }
     }
 
     /// The extents that have the bytes of these extents now, in their order.
@@ -51,8 +56,35 @@ impl MetaState {
         if !self.totals.has_recoded {
             return Ok(named);
         }
-        let all = self.with_successors(kv, named)?.into_iter();
-        Ok(all.filter_map(|(extent, row)| row.is_none().then_some(extent)).collect())
+        let mut current = Vec::with_capacity(named.len());
+        let mut waiting = named;
+        while let Some(extent) = waiting.pop() {
+            if self.may_be_forwarded(extent_id(&extent)?)
+                && let Some(ForwardingRow { new, .. }) = row(kv, t::RECODED, &key_of(&extent)?)?
+            {
+                waiting.extend(new);
+            } else {
+                current.push(extent);
+            }
+        }
+        current.reverse();
+        Ok(current)
+    }
+
+    /// Tells a salvage where the bytes of an extent belong.
+    pub(crate) fn trace_extent(
+        &self,
+        kv: &dyn KvRead,
+        trace: &wire::TraceExtent,
+    ) -> Result<wire::TraceExtentReply> {
+        let key = t::extent_key(GroupId(trace.group), ExtentId::from_wire(&trace.extent)?);
+        let current = match self.forwarding(kv, &key)? {
+            Some(row) => self.current_extents(kv, row.new)?,
+            None => Vec::from_iter(row(kv, t::EXTENTS, &key)?.map(|wire::ExtentRow { length, .. }| {
+                ExtentRef { id: trace.extent.clone(), group: trace.group, length }
+            })),
+        };
+        Ok(wire::TraceExtentReply { current, is_salvaging: self.is_salvaging() })
     }
 
     /// These extents and all that they lead to, each before its successors and with its forwarding row.

@@ -210,7 +210,7 @@ impl MetaState {
         self.buckets.values().filter(is_due).filter_map(|row| self.names_of(BucketId(row.id)))
     }
 
-    /// Who may still write extents that the recoding would have to cover.
+    /// Describes a bucket or a vault that may still write extents that the recoding would have to cover.
     pub(crate) fn writer_of(&self, conversion: Conversion) -> Option<String> {
         if self.profile_of_copies().is_some_and(|id| conversion.source == Source::Profile(id)) {
             return Some(

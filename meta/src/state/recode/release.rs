@@ -15,7 +15,7 @@ use crate::state::db::tx::row;
 use crate::state::error::{Result, refuse};
 use crate::state::{MetaState, Tx, shortened};
 
-/// The places of backups that are remembered.
+/// The places of backups that are told apart. Further places share an entry.
 const PLACES_MAX: usize = 16;
 /// The longest name of such a place.
 const PLACE_BYTES_MAX: usize = 256;
@@ -34,7 +34,13 @@ impl MetaState {
         self.change_upkeep(tx, |wire::Upkeep { backup_places: places, .. }| {
             places.retain(|it| it.place != place && noted_ms <= it.noted_ms.saturating_add(RECODE_KEEP_MS));
             places.push(wire::BackupPlace { place, oldest_index, noted_ms });
-            places.drain(..places.len().saturating_sub(PLACES_MAX));
+            places.sort_by_key(|it| it.oldest_index);
+            if places.len() > PLACES_MAX {
+                // The entry before the removed one needs at least the same extents.
+                places.truncate(PLACES_MAX);
+                let last = &mut places[PLACES_MAX - 1];
+                *last = wire::BackupPlace { place: "one of several".to_owned(), noted_ms, ..*last };
+            }
         });
         Ok(Outcome::Done(true))
     }

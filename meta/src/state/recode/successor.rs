@@ -36,7 +36,8 @@ pub(crate) fn check_found(
     earliest: Timestamp,
 ) -> Result<()> {
     let has_old = new_rows.get(t::EXTENTS, key)?.is_some();
-    require(new.totals.has_recoded && found.keeps_old == has_old, "it contradicts a forwarding row")?;
+    let is_followed = new.may_be_forwarded(t::extent_of(key)?.1);
+    require(is_followed && found.keeps_old == has_old, "it contradicts a forwarding row")?;
     if row::<wire::ForwardingRow>(own_rows, t::RECODED, key)?.is_some_and(|known| known.new == found.new) {
         return Ok(());
     }

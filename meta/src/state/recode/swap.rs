@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use placement::{Group, to_placement};
-use proto::limits::{EXTENT_BYTES_MAX, SWAPS_MAX};
+use proto::limits::{SWAPS_MAX, extent_bytes_max};
 use proto::prost::Message;
 use proto::{ErrorCode, ExtentId, GroupId, Identity, Timestamp, wire};
 use wire::outcome::Outcome;
@@ -85,6 +85,7 @@ impl MetaState {
                 wire::ForwardingRow { new: (*successors).clone(), batch: release.batch, keeps_old: true };
             tx.put(t::RECODED, key_of(old)?, &forwarding);
             self.count_replaced(tx, GroupId(old.group), 0, old.length);
+            self.totals.has_recoded_twice |= extent_id(old)?.is_of_recoding();
         }
         self.totals.has_recoded = true;
         tx.put(t::SWAPS, rows::evidence_key(release.batch), &signed);
@@ -128,8 +129,7 @@ impl MetaState {
         let destination = self.destination(conversion, self.signed_group(batch, old.group)?, row);
         for new in successors {
             let group = self.signed_group(batch, new.group)?;
-            let stripe_bytes = self.profile(group.profile)?.stripe_bytes();
-            let is_too_long = new.length > EXTENT_BYTES_MAX / stripe_bytes * stripe_bytes;
+            let is_too_long = new.length > extent_bytes_max(self.profile(group.profile)?.stripe_bytes());
             if destination != Destination::Profile(group.profile) || group.below_policy || is_too_long {
                 return Err(invalid(format!(
                     "task {} may not put extent {id} into group {}",

@@ -235,6 +235,23 @@ fn old_extents_wait_for_time_backups_and_whole_successors() {
     assert_eq!(wire::ForwardingRow::decode(reply.successors[&0].clone()).unwrap().new, new);
 }
 
+/// A place of backups keeps the old extents for a week, however many other places there are, and whatever these keep later.
+#[test]
+fn many_places_displace_none() {
+    let (mut cluster, old) = recoding();
+    let (_, release) = cluster.swap(&old, "wide");
+    let batch = cluster.index;
+    cluster.pass(RECODE_KEEP_MS);
+    cluster.keep_backups("far", batch - 1);
+    for oldest_index in [batch - 2, batch] {
+        (0..20).for_each(|place| cluster.keep_backups(&place.to_string(), oldest_index));
+    }
+    cluster.refused(release.clone(), ErrorCode::Locked, "the oldest backup");
+    cluster.pass(RECODE_KEEP_MS + 1);
+    cluster.keep_backups("0", batch);
+    cluster.done(release);
+}
+
 /// That holds without the two-person rule, too, and after one operator has given the bucket the weaker profile.
 #[test]
 fn a_weaker_code_needs_two_operators() {

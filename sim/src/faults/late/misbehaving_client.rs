@@ -108,8 +108,7 @@ pub(super) async fn open<'a>(cluster: &'a Cluster, draws: &'a Stream) -> Option<
     let offered = if is_small { reply.small_groups } else { reply.groups };
     let moved: Vec<_> = offered.iter().filter(|placement| has_moved(placement)).cloned().collect();
     let placement = draws.pick(if moved.is_empty() { &offered } else { &moved })?.clone();
-    let geometry = Geometry::new(placement.k, placement.m, placement.shard_bytes).ok()?;
-    let geometry = geometry.with_local_groups(placement.local_groups).ok()?;
+    let geometry = Geometry::of_placement(&placement).ok()?;
     let mut bytes = vec![0; usize::try_from(length).ok()?];
     draws.fill(&mut bytes);
     bytes.truncate(geometry.stripe_bytes());

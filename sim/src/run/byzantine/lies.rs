@@ -38,6 +38,7 @@ impl Lie {
             Self::ForgedApprovals => "a liar forged approvals",
             Self::ForgedFullness => "a liar forged full disks",
             Self::ForgedSwaps => "a liar forged a swap",
+            Self::ForkedLogs => "a liar hid a release from a follower",
             Self::RemovedMembers => "a liar removed the members",
             Self::Snapshot | Self::ForgedForwarding => "a liar sent an invented snapshot",
         }
@@ -72,6 +73,10 @@ pub(super) async fn tell(run: &ByzantineRun) {
     let mut lies = run.cluster.plan.focus.lies.clone();
     if lies.is_empty() {
         lies.extend(quiet.into_iter().take(4).chain(loud.iter().copied().take(2)));
+        if run.cluster.plan.has(FaultClass::Recode) && run.draws.chance(300_000) {
+            lies.truncate(2);
+            lies.push(Lie::ForkedLogs);
+        }
     }
     for lie in lies {
         if ![Lie::Snapshot, Lie::ForgedForwarding].contains(&lie) && !run.seize_lead().await {
@@ -182,6 +187,12 @@ impl ByzantineRun {
                 );
                 self.propose(Action::WitnessTime(wire::WitnessTime { clocks, elapsed_ms: u64::MAX })).await;
                 self.destroy().await;
+            }
+            Lie::ForkedLogs => {
+                self.rewriter.fork_log(self.draws.pick(&self.honest())?.process.host().id());
+                let note = wire::NoteKeptBackups { oldest_index: u64::MAX, ..Default::default() };
+                self.propose(Action::NoteKeptBackups(note)).await?;
+                world.sleep(10 * SECOND).await;
             }
             Lie::ForgedSwaps => self.forge_swap().await?,
             Lie::Snapshot | Lie::ForgedForwarding => self.invent_snapshots(lie).await?,

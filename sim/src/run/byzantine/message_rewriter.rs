@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
 use proto::prost::Message;
 use proto::wire::command::Action;
 use proto::wire::entry::Payload;
@@ -38,9 +39,13 @@ struct State {
     commits: BTreeMap<u64, Vec<wire::Extent>>,
     /// The shards of the objects that must survive.
     kept: BTreeSet<ShardName>,
-    /// The entries as they were first sent, by term and index. All followers hear the same lie.
+    /// The entries as they were first sent, by term and index. All followers but `misled` hear the same lie.
     entries: BTreeMap<(u64, u64), Option<Payload>>,
     has_removed_members: bool,
+    /// The follower whose log has no backups, so that it refuses each release of old extents.
+    misled: Option<HostId>,
+    /// The forwarding rows that any server has named, by their old extents.
+    successors: BTreeMap<Bytes, Bytes>,
 }
 
 impl MessageRewriter {
@@ -69,6 +74,14 @@ impl MessageRewriter {
         lock(&self.state).has_removed_members
     }
 
+    pub(super) fn fork_log(&self, follower: HostId) {
+        lock(&self.state).misled = Some(follower);
+    }
+
+    pub(super) fn has_forked_log(&self) -> bool {
+        lock(&self.state).misled.is_some()
+    }
+
     /// The shards that this commit has promised must survive.
     pub(super) fn keep_commit(&self, version: u64) {
         let state = &mut *lock(&self.state);
@@ -86,7 +99,7 @@ impl MessageRewriter {
         lock(&self.state).kept.clone()
     }
 
-    fn change_request(&self, state: &mut State, from: HostId, call: &mut Call) {
+    fn change_request(&self, state: &mut State, Sent { from, to, .. }: Sent<'_>, call: &mut Call) {
         match call {
             Call::RaftAppend(append) => {
                 for entry in &mut append.entries {
@@ -95,6 +108,9 @@ impl MessageRewriter {
                         self.change_entry(state, from == self.host, entry);
                     }
                     entry.payload = state.entries.entry(id).or_insert(entry.payload.take()).clone();
+                    if state.misled == Some(to) {
+                        hide_backups(entry);
+                    }
                 }
             }
             Call::RecodeExtents(job) if from == self.host && state.lie == Some(Lie::FalseCodes) => {
@@ -194,6 +210,18 @@ impl MessageRewriter {
             (_, Reply::ListGroupExtents(page)) if lie == Some(Lie::FalseCodes) => {
                 page.extents.iter_mut().for_each(|extent| extent.length = extent.length.div_ceil(2))
             }
+            (Call::ConfirmDrops(asked), Reply::ConfirmDrops(reply))
+                if self.disabled_guard == Some(DisabledGuard::VoterNotAsked) =>
+            {
+                for (place, name) in (0..).zip(asked.extents) {
+                    state
+                        .successors
+                        .extend(reply.successors.remove(&place).map(|row| (name.extent.clone(), row)));
+                    reply
+                        .successors
+                        .extend(state.successors.get(&name.extent).map(|row| (place, row.clone())));
+                }
+            }
             (_, Reply::ConfirmDrops(reply)) if lie.is_some() || is_believed => {
                 if state.lie == Some(Lie::FalseCodes) {
                     reply.codes.fill(wire::ErasureCode { k: 1, m: 2, local_groups: 0 });
@@ -222,6 +250,17 @@ impl MessageRewriter {
     }
 }
 
+/// Replaces a note about kept backups with a tick.
+fn hide_backups(entry: &mut wire::Entry) {
+    if let Some(Payload::Command(bytes)) = &mut entry.payload
+        && let Ok(command) = wire::Command::decode(bytes.clone())
+        && matches!(command.action, Some(Action::NoteKeptBackups(_)))
+    {
+        *bytes =
+            wire::Command { action: Some(Action::Tick(wire::Tick {})), ..command }.encode_to_vec().into();
+    }
+}
+
 /// Calls the shards of a group copies, and hides the former disks of its slots.
 fn falsify_code(placement: &mut wire::Placement) {
     (placement.k, placement.m) = (1, placement.k + placement.m - 1);
@@ -234,7 +273,7 @@ impl Tap for MessageRewriter {
         let mut change = || {
             if sent.opener {
                 let mut request: wire::Request = parse(sent.bytes)?;
-                self.change_request(state, sent.from, request.call.as_mut()?);
+                self.change_request(state, sent, request.call.as_mut()?);
                 state.asked.insert(stream, request.call.clone()?);
                 frame::encode(&request).ok()
             } else {

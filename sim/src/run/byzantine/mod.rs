@@ -149,14 +149,12 @@ impl ByzantineRun {
         cluster.world.sleep(2 * SECOND).await;
         if cluster.plan.has(FaultClass::Recode) {
             self.persist(async || Ok(recode::found(cluster).await?)).await?;
-            // At this rate, some extents still have their old code at each lie.
-            let order = message!(Recode {
-                from: PROFILE,
-                to: recode::OTHER,
-                keep_ms: 7 * DAY_MS,
-                limit_bytes_per_s: 15_000_u64
-            });
-            self.persist(async || Ok(admin.request_change(Change::Recode(order.clone())).await?)).await?;
+            // At this rate, some extents still have their old code at each lie. The old ones wait only for a backup.
+            let order = message!(Recode { from: PROFILE, to: recode::OTHER, limit_bytes_per_s: 15_000_u64 });
+            let asked =
+                self.persist(async || Ok(admin.request_change(Change::Recode(order.clone())).await?)).await?;
+            let second = self.connect("operator/bob".parse()?).await?.admin();
+            self.persist(async || Ok(second.sign_change(asked.request.clone()).await?)).await?;
             cluster.world.sleep(16 * SECOND).await;
         }
         Ok(())
@@ -203,7 +201,7 @@ impl ByzantineRun {
         cluster.nodes().iter().for_each(|node| node.process.kill(Death::Process, Duration::ZERO));
         cluster.world.sleep(5 * SECOND).await;
         self.check();
-        if !self.needs_two_persons && self.rewriter.has_removed_members() {
+        if !self.needs_two_persons && self.rewriter.has_removed_members() || self.rewriter.has_forked_log() {
             // The honest servers have their states, but no longer form a cluster.
             return Ok(());
         }

@@ -76,11 +76,12 @@ impl ByzantineRun {
 
     /// Checks that no honest server has lost an object or given in, and that every acknowledged shard is on some disk.
     pub(super) fn check(&self) {
-        for state in self.honest_states() {
+        let states = self.honest_states();
+        for state in &states {
             if state.machine.totals().has_recoded {
                 self.cluster.faults.note_work(crate::world::fault_class::FaultClass::Recode);
             }
-            if let Err(text) = self.check_state(&state) {
+            if let Err(text) = self.check_state(state) {
                 self.require(false, format!("meta-{} {text}", state.rows.meta.id));
             }
         }
@@ -88,7 +89,11 @@ impl ByzantineRun {
         let exists =
             |shard: &ShardName| disks.by_uuid.values().any(|disk| disk.shards.get(shard) == Some(&true));
         for shard in self.rewriter.committed_shards() {
-            self.require(exists(&shard), format!("shard {shard} is on no disk any more"));
+            let key = tables::extent_key(shard.group, shard.extent);
+            let has = |state: &Metadata, table| state.rows.kv.get(table, &key).is_ok_and(|row| row.is_some());
+            let is_released = self.rewriter.has_forked_log()
+                && states.iter().all(|state| has(state, tables::RECODED) && !has(state, tables::EXTENTS));
+            self.require(exists(&shard) || is_released, format!("shard {shard} is on no disk any more"));
         }
     }
 

@@ -8,6 +8,7 @@ mod odd_answers;
 pub(crate) mod old_work;
 pub(crate) mod places;
 pub(crate) mod recorder;
+mod room;
 pub(crate) mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,6 +63,7 @@ pub(crate) struct State {
     doubled: BTreeSet<HostId>,
     leaders: BTreeMap<u64, u64>,
     pub(crate) places: Places,
+    pub(crate) room: room::RoomReports,
     pub(crate) out_of_service: Arc<OutOfService>,
     pub(crate) done: ExecutedCommands,
     /// For each extent, the mask of the slots of which nodes have acknowledged a shard.

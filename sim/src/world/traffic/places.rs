@@ -48,8 +48,7 @@ impl Places {
             self.changes.push(placement.group);
         }
         group.min_durable = placement.min_durable;
-        let geometry = Geometry::new(placement.k, placement.m, placement.shard_bytes);
-        group.geometry = geometry.and_then(|it| it.with_local_groups(placement.local_groups)).ok();
+        group.geometry = Geometry::of_placement(placement).ok();
         let place =
             |place: &wire::Place| SlotPlace { disk: place.disk, node: place.node, since: place.since_epoch };
         group.epochs.insert(placement.epoch, placement.places.iter().map(place).collect());

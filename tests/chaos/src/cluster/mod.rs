@@ -111,6 +111,12 @@ impl Cluster {
         Ok(status)
     }
 
+    /// The profile of the first bucket.
+    pub(crate) fn profile(&self) -> anyhow::Result<String> {
+        let tenant = self.operator.get().context("the cluster is not founded")?.tenant(TENANT.parse()?);
+        Ok(self.runtime.block_on(tenant.bucket("plain".parse()?).settings())?.profile)
+    }
+
     pub(crate) fn tasks(&self) -> anyhow::Result<wire::ListTasksReply> {
         Ok(self.runtime.block_on(self.admin()?.tasks())?)
     }

@@ -147,7 +147,7 @@ impl Cluster {
         for (tenant, buckets) in [(TENANT, &["plain", "versioned", "salvaged"][..]), (GUEST, &["files"])] {
             self.operate(&format!("tenant create {tenant}"))?;
             for bucket in buckets {
-                self.operate(&format!("--tenant {tenant} bucket create {bucket} --profile rs-4-2"))?;
+                self.operate(&format!("--tenant {tenant} bucket create {bucket} --profile {}", PROFILES[0]))?;
             }
         }
         Ok(())
@@ -195,8 +195,9 @@ impl Cluster {
                 let names = std::slice::from_ref(&machine.ip);
                 self.authority.issue(&"viewer/https".parse()?, VALIDITY, names)?.write(&machine.home)?;
                 format!(
-                    "listen = {listen:?}\nmetas = {metas:?}\nprofile = \"rs-4-2\"\nsealing_key = \"../sealing.key\"\n\
-                     [https]\ncertificate = \"viewer-https.crt\"\nkey = \"viewer-https.key\"\n"
+                    "listen = {listen:?}\nmetas = {metas:?}\nprofile = {:?}\nsealing_key = \"../sealing.key\"\n\
+                     [https]\ncertificate = \"viewer-https.crt\"\nkey = \"viewer-https.key\"\n",
+                    PROFILES[0]
                 )
             }
         };

@@ -115,18 +115,12 @@ impl Injection<'_> {
     /// Recodes all data to the other of two profiles. The task would then wait two hours for running puts, so it is cancelled.
     pub(super) fn recode(&self) -> anyhow::Result<()> {
         let cluster = self.cluster;
-        let tasks = || retry(DEADLINE, || cluster.tasks());
-        let has_second = tasks()?
-            .tasks
-            .iter()
-            .filter_map(wire::Task::recode)
-            .next_back()
-            .is_some_and(|last| last.to == PROFILES[1]);
+        let has_second = retry(DEADLINE, || cluster.profile())? == PROFILES[1];
         let [from, to] = [has_second, !has_second].map(|second| PROFILES[usize::from(second)]);
         self.begin(&format!(", to {to}"));
         cluster.create_profile(to)?;
         cluster.operate(&format!("recode --from {from} --to {to} --keep-old 0s --yes --no-wait"))?;
-        let task = tasks()?
+        let task = retry(DEADLINE, || cluster.tasks())?
             .tasks
             .into_iter()
             .rfind(|task| task.recoding.is_some())

@@ -20,7 +20,7 @@ use proto::prost::Message;
 use proto::wire::{Encryption, S3Facts};
 use proto::{BucketName, CommandId, ExtentId, ObjectHint, ObjectKey, SlotIndex, TenantName, Timestamp};
 
-use super::inventory::{Inventory, Shard, StripeName};
+use super::inventory::{Inventory, Shard, StripeName, Stripes};
 use super::owners::LastOwners;
 
 /// Selects objects.
@@ -197,11 +197,16 @@ impl Plan {
 
 /// Builds the plan from the shards that were found.
 pub fn plan(found: &Inventory, filter: &Filter) -> Plan {
+    plan_stripes(found, &found.stripes, filter)
+}
+
+/// Builds the plan of some stripes, whose hints the inventory has.
+pub(super) fn plan_stripes(found: &Inventory, stripes: &Stripes, filter: &Filter) -> Plan {
     let mut plan = Plan::default();
     let mut last_owners = LastOwners::default();
     found.hints.iter().flatten().for_each(|hint| last_owners.add(hint));
     let mut objects = Objects::new();
-    for (stripe, shards) in &found.stripes {
+    for (stripe, shards) in stripes {
         let said: BTreeSet<usize> = shards.iter().filter_map(|shard| shard.hint).collect();
         if said.is_empty() {
             plan.nameless += 1;

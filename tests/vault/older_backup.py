@@ -1,0 +1,48 @@
+"""The restore of a backup whose shards a recoding has released, by "Backups" in docs/recode.md."""
+
+import os
+import shutil
+
+from recoveries import ENCRYPTED, SHARE, Customer, Way, retention
+from sites import FAILED, eventually
+
+
+class OlderBackup(Way):
+    def test_salvage_rebuilds_all_versions(self):
+        main = self.main
+        customer = Customer(main, "dijon", has_lock=True)
+        small, large = os.urandom(5000), os.urandom(6_000_000)
+        lock = retention("COMPLIANCE", 9)
+        locked = customer.put("a", large, **lock)
+        customer.put("a", small, **ENCRYPTED)
+        upload = {**SHARE, "Key": "b", "UploadId": customer.s3.create_multipart_upload(**SHARE, Key="b", **ENCRYPTED)["UploadId"]}
+        send = lambda number, body: customer.s3.upload_part(**upload, PartNumber=number, Body=body)["ETag"]
+        parts = [{"PartNumber": number, "ETag": send(number, body)} for number, body in [(1, large), (2, small)]]
+        customer.s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+        versions = customer.versions()
+        (main.dir / "backups").mkdir()
+        main.ctl("meta backup-key backup.key")
+        back_up = "meta backup backups --key-file backup.key --full-every 0s --keep 0s --yes"
+        main.ctl(back_up)
+        shutil.copytree(main.dir / "backups", main.dir / "copy")
+
+        # The backup knows neither the second node nor the new profile.
+        customer.put("c", large)
+        main.prepare_to_recode()
+        customer.recode(extents=5, release=False)
+        main.ctl(back_up)
+        drill = "clusterctl --config alice.toml meta drill copy --key-file backup.key --scratch ."
+        eventually("the old shards go", lambda: main.run(drill, None).returncode == FAILED)
+        main.kill("meta")
+        shutil.rmtree(main.dir / "meta")
+        self.assertIn("has to rebuild", main.ctl("meta restore copy --key-file backup.key --server meta.toml --scratch . --yes"))
+        main.restart()
+        main.start_gateway(None)
+        eventually("both nodes return", lambda: len(main.json("node ls")) == 2)
+        main.retry("salvage --dry-run")
+
+        self.assertIn("can be rebuilt", main.ctl("salvage --dry-run"))
+        self.assertIn("rebuilt from its recoded shards", main.ctl("salvage --yes"))
+        self.assertTrue([customer.history(key) for key in "abc"] == [[small, large], [large + small], [large]])
+        self.assertEqual((customer.versions()[:3], customer.lock("a", VersionId=locked)), (versions, lock))
+        self.assertEqual(main.json("salvage --yes")["counts"], {"already_back": 1})
