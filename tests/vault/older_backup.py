@@ -4,7 +4,11 @@ import os
 import shutil
 
 from recoveries import ENCRYPTED, SHARE, Customer, Way, retention
-from sites import FAILED, eventually
+from sites import FAILED, create_network, eventually
+
+
+def setUpModule():
+    create_network()
 
 
 class OlderBackup(Way):

@@ -51,7 +51,12 @@ pub(super) async fn during_faults(cluster: &Cluster) {
         return;
     };
     let mut profiles = [PROFILE, OTHER];
-    cluster.world.sleep(Duration::from_millis(draws.below(millis(cluster.plan.storm) / 8))).await;
+    let mut delay = Duration::from_millis(draws.below(millis(cluster.plan.storm) / 8));
+    if cluster.plan.has(FaultClass::Salvage) && draws.chance(600_000) {
+        // The backup of the run then usually has extents with the first profile.
+        delay += cluster.plan.storm * 3 / 4;
+    }
+    cluster.world.sleep(delay).await;
     let mut is_calm = false;
     while !is_calm {
         cluster.world.sleep(PAUSE).await;

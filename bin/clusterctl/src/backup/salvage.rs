@@ -248,12 +248,12 @@ impl Report {
 
     /// The line about the versions whose shards a recoding had released.
     fn rebuilt(&self) -> Option<String> {
-        let versions = count(*self.counts.get(REBUILT)?, "recoded version");
+        let puts = count(*self.counts.get(REBUILT)?, "recoded put");
         let bytes = size(self.rebuilt_bytes);
         Some(if self.is_dry {
-            format!("can rebuild {versions}, {bytes}, which cannot be read until then")
+            format!("can rebuild {puts}, {bytes}, which cannot be read until then")
         } else {
-            format!("rebuilt {versions}, {bytes}; to complete and check their shards: clusterctl scrub start")
+            format!("rebuilt {puts}, {bytes}; to complete and check their shards: clusterctl scrub start")
         })
     }
 

@@ -31,8 +31,16 @@ struct Target {
 }
 
 impl Target {
+    /// The slots whose disks may answer. A call to any other disk would only wait for its time limit.
     fn places(&self) -> impl Iterator<Item = (SlotIndex, &wire::Place)> {
-        (0..).map(SlotIndex).zip(&self.placement.places)
+        (0..)
+            .map(SlotIndex)
+            .zip(&self.placement.places)
+            .filter(|(_, place)| place.health() != wire::Health::Down)
+    }
+
+    fn slots(&self) -> SlotMask {
+        self.places().map(|(slot, _)| slot).collect()
     }
 
     fn shard(&self, stripe: u32, slot: SlotIndex) -> ShardName {
@@ -102,6 +110,9 @@ impl<E: Env> Salvage<E> {
         if present.iter().all(|slots| target.is_decodable(*slots)) {
             return Ok(false);
         }
+        if !target.is_decodable(target.slots()) {
+            return Err(invalid(format!("too many disks of group {} are down", extent.group)));
+        }
         let follow = |end, part: &&Part| {
             (part.in_put == end && !part.copies.is_empty()).then(|| end + u64::from(part.bytes))
         };
@@ -161,7 +172,7 @@ impl<E: Env> Salvage<E> {
         let codecs = read::Codecs::default();
         let mut unread = parts.iter();
         let mut ready = BytesMut::new();
-        let mut working = SlotMask::first(geometry.slots());
+        let mut working = target.slots();
         for (index, present) in (0..).zip(present) {
             while ready.len() < geometry.stripe_bytes()
                 && let Some(part) = unread.next()
