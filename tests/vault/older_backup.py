@@ -45,6 +45,9 @@ class OlderBackup(Way):
         eventually("both nodes return", lambda: len(main.json("node ls")) == 2)
         main.retry("salvage --dry-run")
 
+        main.ctl("scrub start --yes")
+        health = lambda: main.run("clusterctl --config alice.toml --json health", None).stdout
+        eventually("health asks for a salvage", lambda: "which rebuilds data" in health())
         self.assertIn("can be rebuilt", main.ctl("salvage --dry-run"))
         self.assertIn("rebuilt from its recoded shards", main.ctl("salvage --yes"))
         self.assertTrue([customer.history(key) for key in "abc"] == [[small, large], [large + small], [large]])

@@ -149,7 +149,7 @@ enum Command {
     /// Metadata servers, and backups of the metadata.
     #[command(subcommand)]
     Meta(MetaCommand),
-    /// After a restore of the metadata, take back the objects that were put since the backup. Shows the plan, and asks.
+    /// After a restore of the metadata, take back the objects that were put or recoded since the backup. Shows the plan, and asks.
     Salvage(backup::salvage::Arguments),
     /// Show the versions of the daemons, and finalize an upgrade.
     #[command(subcommand)]

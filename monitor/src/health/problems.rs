@@ -67,9 +67,20 @@ fn redundancy(status: &wire::GetStatusReply, list: &mut List) {
             "UNREADABLE",
             Subject::Cluster,
             text,
-            "start the unresponsive nodes and disks again: the data cannot be reconstructed without them; if they are lost, see \"Data is gone\" in the manual",
+            &after_salvage(status, "start the unresponsive nodes and disks again: the data cannot be reconstructed without them; if they are lost, see \"Data is gone\" in the manual"),
         );
     }
+}
+
+/// In the days after a restore of the metadata, a salvage comes before any other advice about lost shards.
+fn after_salvage(status: &wire::GetStatusReply, advice: &str) -> String {
+    let restoration = status.upkeep.as_ref().and_then(|upkeep| upkeep.restoration);
+    if restoration.is_some_and(|last| status.cluster_time_ms < last.orphans_kept_until_ms) {
+        return format!(
+            "first type `clusterctl salvage`, which rebuilds data that was recoded since the restored backup; then {advice}"
+        );
+    }
+    advice.to_owned()
 }
 
 fn breaches(status: &wire::GetStatusReply, list: &mut List) {
@@ -306,7 +317,7 @@ fn disk_problems(
         );
         let next = "start unresponsive nodes and disks again; the cluster then tries again. If all nodes and disks answer, the object \
                     is lost: delete it, or put it again. To list all: clusterctl disk ls --json";
-        list.add("SET_ASIDE", Subject::Disk(disk.id), text, next);
+        list.add("SET_ASIDE", Subject::Disk(disk.id), text, &after_salvage(status, next));
     }
     contradictions(disk, &place, report, list);
 }

@@ -279,6 +279,28 @@ impl Tap for FaultyWriter {
     }
 }
 
+/// The disks have a rejected attempt beside the right one. A salvage cannot tell them apart, so it writes neither.
+#[test]
+fn a_salvage_takes_no_rejected_attempt() {
+    scenario(plan(64 << 20), async |cluster, world| {
+        fill(cluster, [6 << 16]).await;
+        let (_, file) = restores::back_up(cluster, None).await;
+        let writer = Arc::new(FaultyWriter(true.into()));
+        world.network().set_tap(Some(writer.clone()));
+        begin(cluster).await;
+        waits(cluster, "does not have the content", true).await;
+        *writer.0.lock().unwrap() = false;
+        waits(cluster, "running puts", true).await;
+        world.sleep(5 * SECOND).await;
+        cluster.metas().iter().for_each(|meta| restores::lose_disk(meta));
+        restores::restore(cluster, &cluster.metas()[0], &[file]).await;
+        world.sleep(30 * SECOND).await;
+        let fates = fates(&cluster.operator().await.unwrap(), false).await;
+        assert!(matches!(&fates[..], [Fate::Failed(text)] if text.contains("differ")), "{fates:?}");
+        assert_eq!(old_shards(cluster), 0);
+    });
+}
+
 /// New shards with valid checksums, digests and parity, but with the bytes of another stripe, replace nothing.
 #[test]
 fn the_second_node_rejects_wrong_bytes() {

@@ -211,7 +211,7 @@ impl Server {
             true => "nothing was changed".to_owned(),
             false => format!(
                 "meta-{id} has this state now. Next:\n  systemctl start cadole-meta\n  systemctl restart cadole-node    # on each storage \
-                 node\n  clusterctl scrub start\n  clusterctl salvage               # takes back the objects that were put since"
+                 node\n  clusterctl salvage               # takes back the objects that were put or recoded since\n  clusterctl scrub start"
             ),
         });
         Ok(())
@@ -225,7 +225,7 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
         format!("members  {}", members.join(" ")),
         "lost     every later change: puts, deletes, locks, access keys, revocations, removals of tenants and audit log records".to_owned(),
         match losses.extents {
-            0 => "         the disks have no extent that this state lacks; objects of up to 4 KiB leave no trace there".to_owned(),
+            0 => "         the groups of this state have no extent that it lacks; objects of up to 4 KiB leave no trace there".to_owned(),
             extents => format!(
                 "         the disks have {} with about {} that this state lacks; for 7 days, `clusterctl salvage` can take them back",
                 count(extents, "extent"),
@@ -242,7 +242,7 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
     // The state does not know the groups of a newer profile, so their extents are not counted.
     if losses.recoded > 0 || losses.has_map_changed {
         lines.push(format!(
-            "recoded  {} in the groups of this state. If data was recoded and this backup is older than those that `meta backup` \
+            "recoded  {} in the groups of this state, and any number in newer ones. If data was recoded and this backup is older than those that `meta backup` \
              keeps, `clusterctl salvage` has to rebuild that data within 7 days: see \"Backups\" in docs/recode.md",
             count(losses.recoded, "extent")
         ));

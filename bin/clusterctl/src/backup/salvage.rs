@@ -240,7 +240,7 @@ impl Report {
             if self.is_dry { "can take back" } else { "took back" },
             count(self.counts.get(TAKEN_BACK).copied().unwrap_or(0), "version"),
             size(self.bytes),
-            self.counts.values().sum::<u64>(),
+            self.counts.values().sum::<u64>() - self.counts.get(REBUILT).unwrap_or(&0),
             time(self.restoration.state_ms),
             selection.into_iter().flatten().collect::<String>(),
         )
@@ -253,7 +253,7 @@ impl Report {
         Some(if self.is_dry {
             format!("can rebuild {puts}, {bytes}, which cannot be read until then")
         } else {
-            format!("rebuilt {puts}, {bytes}; to complete and check their shards: clusterctl scrub start")
+            format!("rebuilt {puts}, {bytes}; type `clusterctl scrub start`, then `clusterctl prove`")
         })
     }
 
@@ -316,7 +316,7 @@ impl Report {
         format.print(&json, || {
             let limits = [
                 format!(
-                    "lost for good: objects of up to {}, copies, deletions, content types, user metadata, tags and locks",
+                    "lost for good, of the changes since that state: objects of up to {}, copies, deletions, content types, user metadata, tags and locks",
                     ByteSize(INLINE_BYTES_MAX as u64)
                 ),
                 "the shards do not say whether a put was refused, or its object deleted since: such objects come back, too".to_owned(),
@@ -325,7 +325,7 @@ impl Report {
                 "some shards have only the name of their tenant: if the name has passed to another customer since, check whose they are".to_owned()
             });
             let kept = (!self.has_ended).then(|| format!("the nodes keep the shards until {}", time(until_ms)));
-            let lines = [self.headline()].into_iter().chain(self.rebuilt()).chain(problems.clone()).chain(self.settings.clone()).chain(limits).chain(unidentified).chain(kept);
+            let lines = self.rebuilt().into_iter().chain([self.headline()]).chain(problems.clone()).chain(self.settings.clone()).chain(limits).chain(unidentified).chain(kept);
             Vec::from_iter(lines).join("\n")
         });
         if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }

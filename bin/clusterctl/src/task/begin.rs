@@ -138,6 +138,10 @@ async fn run(
         Some(proof) => proof.finish(session, &admin, plan.is_some(), &mut json).await,
         None => String::new(),
     };
+    // A scrub counts only the damage of the shards that exist.
+    let lacks_shards = ended.scrub.is_some()
+        && !options.no_wait
+        && admin.status().await.is_ok_and(|status| status.groups_unreadable > 0 || status.slots_missing > 0);
     session.format.print(&json, || {
         if options.no_wait {
             return format!(
@@ -151,6 +155,9 @@ async fn run(
             if ended.reason.is_empty() { String::new() } else { format!("; {}", printable(&ended.reason)) };
         if let Some(scrub) = &ended.scrub {
             let found = match scrub.damaged {
+                0 if lacks_shards => {
+                    "no damage was found, but shards are missing: see `clusterctl health`".to_owned()
+                }
                 0 => "no damage was found".to_owned(),
                 damaged => format!("{} found damaged\n{next}", count(damaged, "extent")),
             };

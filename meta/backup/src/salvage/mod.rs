@@ -18,6 +18,7 @@ pub mod plan;
 mod put_back;
 pub mod read;
 mod rebuild;
+mod recoded;
 mod search;
 
 use std::ops::RangeInclusive;

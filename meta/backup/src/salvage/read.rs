@@ -46,6 +46,38 @@ pub async fn part(disks: &impl Disks, codecs: &Codecs, part: &Part) -> Result<Ve
     Err(format!("from byte {} on: {problem}", part.offset))
 }
 
+/// Reads a part from all shards of its best stripe, whose parity has to fit. One wrong shard is left out if the others reveal it.
+pub(super) async fn verified(disks: &impl Disks, codecs: &Codecs, part: &Part) -> Result<Vec<Bytes>, String> {
+    let copy = part.copies.first().ok_or("too few shards were found")?;
+    let codec = codecs.of(copy.geometry);
+    let mut found = vec![None; copy.geometry.slots()];
+    let mut problem = format!("the shards of extent {} contradict each other", copy.stripe.extent);
+    let reads = Vec::from_iter(copy.shards.iter().map(|(slot, disk)| read(disks, copy, *slot, *disk)));
+    for (slot, read) in join_all(reads).await {
+        match read {
+            Ok(bytes) => found[usize::from(slot.0)] = Some(bytes),
+            Err(error) => problem = error,
+        }
+    }
+    let skipped = usize::try_from(part.in_put - copy.offset).unwrap_or(usize::MAX);
+    Ok(cut(agreed_data(&codec, &found).ok_or(problem)?, skipped, part.bytes as usize))
+}
+
+/// The data shards that fit all these shards, or else the only ones that fit all but one.
+fn agreed_data(codec: &Codec, found: &[Option<Bytes>]) -> Option<Vec<Bytes>> {
+    let without = |left_out: Option<usize>| {
+        let mut shards = found.to_vec();
+        left_out.into_iter().for_each(|slot| shards[slot] = None);
+        codec.reconstruct(&mut shards, SlotMask::first(found.len())).ok()?;
+        let shards = Vec::from_iter(shards.into_iter().flatten());
+        codec.verify(&shards).ok()?.then(|| shards[..codec.geometry().k()].to_vec())
+    };
+    without(None).or_else(|| {
+        let mut candidates = (0..found.len()).map(Some).filter_map(without);
+        candidates.next().filter(|_| candidates.next().is_none())
+    })
+}
+
 /// The data shards of a stripe.
 async fn stripe(disks: &impl Disks, codec: &Codec, copy: &Copy) -> Result<Vec<Bytes>, String> {
     let k = codec.geometry().k();
@@ -118,6 +150,20 @@ fn cut(shards: Vec<Bytes>, mut skipped: usize, bytes: usize) -> Vec<Bytes> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Two spare shards correct a wrong one, and one spare shard only reveals it.
+    #[test]
+    fn a_wrong_shard_is_never_taken() {
+        let codec = Codec::new(Geometry::new(3, 2, 65_536).unwrap());
+        let right = codec.encode((0..192).collect()).unwrap().into_shards();
+        for wrong in 0..5 {
+            let mut found = Vec::from_iter(right.iter().cloned().map(Some));
+            found[wrong] = Some(right[wrong].iter().map(|byte| byte ^ 1).collect());
+            assert_eq!(agreed_data(&codec, &found).as_deref(), Some(&right[..3]));
+            found[(wrong + 1) % 5] = None;
+            assert_eq!(agreed_data(&codec, &found), None);
+        }
+    }
 
     /// The padding after the end of a short stripe is removed, in whichever shard the stripe ends.
     #[test]

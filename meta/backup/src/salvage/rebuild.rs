@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::BytesMut;
 use codec::{Codec, Geometry, SlotMask};
 use env::{AlignedBuf, Env};
 use futures_util::future::join_all;
@@ -16,8 +15,9 @@ use proto::{
 };
 
 use super::inventory::Inventory;
-use super::plan::{Filter, ObjectName, Part, plan_stripes};
-use super::{Fate, Found, Salvage, read};
+use super::plan::{ObjectName, Part};
+use super::recoded::{RecodedBytes, whole_stripes};
+use super::{Fate, Found, Salvage};
 use crate::{Error, invalid};
 
 /// An extent that the metadata names.
@@ -65,42 +65,42 @@ impl<E: Env> Salvage<E> {
                 }
                 continue;
             }
-            let objects = plan_stripes(inventory, &stripes, &Filter::default()).objects.into_iter();
-            let mut versions = objects.flat_map(|object| object.versions.into_iter().chain(object.lost));
-            let Some(version) = versions.find(|version| version.put == hint.put) else { continue };
+            let parts = whole_stripes(inventory, stripes);
             let mut extent_offset = hint.origin.as_ref().map_or(0, |origin| origin.offset);
             for extent in current {
                 let hint = ObjectHint { extent_offset, ..(*hint).clone() };
                 extent_offset = extent_offset.saturating_add(extent.length);
-                let rebuilt = self.rebuild(&extent, &hint, &version.parts).await;
+                let rebuilt = self.rebuild(&extent, &hint, &parts).await;
                 if matches!(rebuilt, Ok(false)) {
                     continue;
                 }
-                let first = || Found::new(&ObjectName::of(&hint), &version, 0, Fate::Rebuilt);
-                let found = puts.entry(version.put).or_insert_with(first);
+                let first = || Found {
+                    name: ObjectName::of(&hint),
+                    put: hint.put,
+                    has_identity: true,
+                    bytes: 0,
+                    fate: Fate::Rebuilt,
+                };
+                let found = puts.entry(hint.put).or_insert_with(first);
                 found.bytes += extent.length;
                 if let Err(error) = rebuilt {
                     found.fate =
-                        Fate::Failed(format!("its old shards cannot be rebuilt: {}", with_causes(&error)));
+                        Fate::Failed(format!("the rebuild of its old shards: {}", with_causes(&error)));
                 }
             }
         }
         Ok(puts.into_values().collect())
     }
 
-    /// Writes an extent from these stripes of its put. Returns false if it was not recoded, or can be read.
+    /// Writes an extent from these stripes of its put. Returns false if it can be read already.
     async fn rebuild(
         &self,
         extent: &wire::ExtentRef,
         hint: &ObjectHint,
         parts: &[Part],
     ) -> Result<bool, Error> {
-        // A recoding splits extents and never joins them, so no stripe crosses the ends of this range.
         let range = hint.extent_offset..hint.extent_offset.saturating_add(extent.length);
         let parts = Vec::from_iter(parts.iter().filter(|part| range.contains(&part.in_put)));
-        if parts.is_empty() {
-            return Ok(false);
-        }
         let id = ExtentId::from_wire(&extent.id).map_err(client::Error::from)?;
         let placement = self.cluster.admin().placement(GroupId(extent.group)).await?;
         let codec = Codec::new(Geometry::of_placement(&placement).map_err(client::Error::from)?);
@@ -113,10 +113,10 @@ impl<E: Env> Salvage<E> {
         if !target.is_decodable(target.slots()) {
             return Err(invalid(format!("too many disks of group {} are down", extent.group)));
         }
-        let follow = |end, part: &&Part| {
-            (part.in_put == end && !part.copies.is_empty()).then(|| end + u64::from(part.bytes))
+        let follow = |end: u64, part: &&Part| {
+            if part.in_put <= end { end.max(part.in_put + u64::from(part.bytes)) } else { end }
         };
-        if parts.iter().try_fold(range.start, follow) != Some(range.end) {
+        if parts.iter().fold(range.start, follow) < range.end {
             return Err(invalid(format!("too few recoded shards of extent {id} were found")));
         }
         if !self.options.is_dry {
@@ -160,7 +160,7 @@ impl<E: Env> Salvage<E> {
         present
     }
 
-    /// Writes all stripes. A slot that fails is left to the scrub, as long as the others suffice.
+    /// Writes all stripes. The other slots are still written after one has failed, as long as they suffice.
     async fn write_extent(
         &self,
         target: &Target,
@@ -168,18 +168,13 @@ impl<E: Env> Salvage<E> {
         present: Vec<SlotMask>,
     ) -> Result<(), Error> {
         let admin = self.cluster.admin();
-        let geometry = target.codec.geometry();
-        let codecs = read::Codecs::default();
-        let mut unread = parts.iter();
-        let mut ready = BytesMut::new();
+        let stripe_bytes = target.codec.geometry().stripe_bytes() as u64;
+        let mut source = RecodedBytes::new(parts, target.hint.extent_offset);
+        let mut result = Ok(());
         let mut working = target.slots();
         for (index, present) in (0..).zip(present) {
-            while ready.len() < geometry.stripe_bytes()
-                && let Some(part) = unread.next()
-            {
-                ready.extend(read::part(&self.disks, &codecs, part).await.map_err(invalid)?);
-            }
-            let bytes = ready.split_to(ready.len().min(geometry.stripe_bytes())).freeze();
+            let length = stripe_bytes.min(target.length - u64::from(index) * stripe_bytes);
+            let bytes = source.take(&self.disks, length).await.map_err(invalid)?;
             let stripe = target.codec.recode(bytes, Some(&target.hint), AlignedBuf::uncleared);
             let stripe = stripe.map_err(|error| invalid(error.to_string()))?;
             // A node that still has its shard compares the bytes, so these nodes come first.
@@ -211,9 +206,12 @@ impl<E: Env> Salvage<E> {
                     if error.code() == Some(ErrorCode::ShardConflict) || !target.is_decodable(working) {
                         return Err(error.into());
                     }
+                    result = Err(invalid(format!(
+                        "it can be read, but only a scrub completes slot {slot}: {error}"
+                    )));
                 }
             }
         }
-        Ok(())
+        result
     }
 }
