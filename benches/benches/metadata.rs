@@ -27,20 +27,5 @@ fn objects(c: &mut Criterion) {
     group.finish();
 }
 
-/// A lookup of a recoded object also reads its forwarding row.
-fn lookups(c: &mut Criterion) {
-    let runtime = Runtime::new().expect("a runtime");
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut state = runtime.block_on(State::create(dir.path().to_owned())).expect("a state");
-    let mut group = c.benchmark_group(format!("{OBJECTS} lookups"));
-    group.throughput(Throughput::Elements(OBJECTS)).sample_size(20);
-    let get_all = |state: &State| (0..OBJECTS).for_each(|number| drop(state.get(number).expect("an object")));
-    state.put_large(OBJECTS).expect("commits");
-    group.bench_function("original", |b| b.iter(|| get_all(&state)));
-    state.recode(OBJECTS, &simhost::Stream::new(1)).expect("swaps");
-    group.bench_function("recoded", |b| b.iter(|| get_all(&state)));
-    group.finish();
-}
-
-criterion_group!(benches, objects, lookups);
+criterion_group!(benches, objects);
 criterion_main!(benches);
