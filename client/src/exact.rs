@@ -3,8 +3,11 @@
 //! The cluster knows a version by its number only if its bucket kept versions when it was put. Any other version is the `null` version
 //! of its key, so these calls try both. All lookups of a call share one time limit.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use env::Env;
+use env::rpc::CallError;
+use env::{Clock, Env, Monotonic};
 use proto::limits::NULL_VERSION;
 use proto::{ErrorCode, Failure, InvalidInput, ObjectKey, Version, wire};
 
@@ -13,6 +16,7 @@ use crate::error::{DeleteError, Error, GetError, PutError, SourceError};
 use crate::get::ObjectStream;
 use crate::object::{Precondition, S3Object};
 use crate::options::{GetOptions, PutOptions};
+use crate::session::Session;
 use crate::source::Source;
 
 /// How often a call begins while other programs change its key.
@@ -77,6 +81,36 @@ where
     Err(GetError::NoSuchObject(Failure::new(ErrorCode::NoSuchObject, text)))
 }
 
+/// A time limit that several calls share. It runs from its creation.
+pub(crate) struct SharedLimit<'a, E: Env> {
+    session: &'a Session<E>,
+    whole: Duration,
+    deadline: Monotonic,
+}
+
+impl<'a, E: Env> SharedLimit<'a, E> {
+    pub(crate) fn new(session: &'a Session<E>, asked: Option<Duration>) -> Self {
+        let whole = session.limit(asked);
+        Self { session, whole, deadline: session.env.clock().now().after(whole) }
+    }
+
+    pub(crate) fn left(&self) -> Duration {
+        self.deadline.since(self.session.env.clock().now())
+    }
+
+    /// Lets a timeout of the call name the whole limit, since the earlier calls may have taken nearly all of it.
+    pub(crate) async fn named_in<T>(
+        &self,
+        call: impl Future<Output = Result<T, GetError>>,
+    ) -> Result<T, GetError> {
+        let mut result = call.await;
+        if let Err(GetError::Service(Error::Unavailable(CallError::TimedOut { after, .. }))) = &mut result {
+            *after = self.whole;
+        }
+        result
+    }
+}
+
 /// In calls, the lowest and the highest number stand for other versions.
 fn number(version: Version) -> Result<u64, InvalidInput> {
     match version.0 {
@@ -115,8 +149,8 @@ impl<E: Env> Bucket<E> {
         key: &ObjectKey,
         version: Option<Version>,
     ) -> Result<S3Object, GetError> {
-        let left = self.session().countdown(None);
-        let describe = |number| self.describe_within(key, number, Some(left()));
+        let limit = SharedLimit::new(self.session(), None);
+        let describe = |number| limit.named_in(self.describe_within(key, number, Some(limit.left())));
         Ok(find(key, (version, false), describe, |found| &found.0).await?.0)
     }
 
@@ -133,8 +167,8 @@ impl<E: Env> Bucket<E> {
         precondition: Precondition,
     ) -> Result<bool, DeleteError> {
         let mut attempts = 1..ATTEMPTS_MAX;
-        let left = self.session().countdown(None);
-        let describe = |number| self.describe_within(key, number, Some(left()));
+        let limit = SharedLimit::new(self.session(), None);
+        let describe = |number| limit.named_in(self.describe_within(key, number, Some(limit.left())));
         loop {
             let latest = absent_as_none(find(key, (None, false), describe, |found| &found.0).await)?;
             let found = find(key, (Some(version), true), describe, |found| &found.0);

@@ -135,12 +135,6 @@ impl<E: Env> Session<E> {
         asked.unwrap_or(self.options.timeout).min(Duration::from_millis(limits::TIMEOUT_MS_MAX))
     }
 
-    /// Returns a function that gives the rest of a time limit, for calls that share it. The limit runs from now.
-    pub(crate) fn countdown(&self, asked: Option<Duration>) -> impl Fn() -> Duration {
-        let deadline = self.env.clock().now().after(self.limit(asked));
-        move || deadline.since(self.env.clock().now())
-    }
-
     pub(crate) fn command_id(&self) -> CommandId {
         CommandId::new(self.leader.cluster_now(), self.env.rng().u128())
     }

@@ -323,8 +323,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.place }}: A large part of an organisation’s files was deleted or replaced. This may be an attack. It began after {{ $labels.as_of }}, by {{ $labels.actor }}. To undo it: clusterctl restore {{ $labels.id }} --as-of {{ $labels.as_of }}"
-          command: "clusterctl freeze {{ $labels.id }}"
+          summary: "{{ $labels.place }}: A large part of an organisation’s files was deleted or replaced. This may be an attack. It began after {{ $labels.as_of }}, by {{ $labels.actor }}. To undo it: clusterctl tenant restore {{ $labels.id }} --as-of {{ $labels.as_of }}"
+          command: "clusterctl tenant freeze {{ $labels.id }}"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#mass_deletion"
       - alert: CadoleTenantFrozen
         expr: "max by (code, id, place) (cadole_problem{code=\"TENANT_FROZEN\"})"
@@ -360,7 +360,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.place }}: An organisation cannot store new files, because its deleted files take too much space."
-          command: "clusterctl purge {{ $labels.id }} --dry-run"
+          command: "clusterctl tenant purge {{ $labels.id }} --dry-run"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#deleted_over_limit"
       - alert: CadoleDeletedNearLimit
         expr: "max by (code, id, place) (cadole_problem{code=\"DELETED_NEAR_LIMIT\"})"
@@ -369,7 +369,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.place }}: The deleted files of an organisation take more than half of the space that is allowed for them."
-          command: "clusterctl purge {{ $labels.id }} --dry-run"
+          command: "clusterctl tenant purge {{ $labels.id }} --dry-run"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#deleted_near_limit"
       - alert: CadoleKeySuspended
         expr: "max by (code, id, place) (cadole_problem{code=\"KEY_SUSPENDED\"})"
@@ -495,7 +495,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.place }}: The list of files was restored from a backup. Newer files can be salvaged for a limited time, during which nothing is erased."
-          command: "clusterctl salvage --dry-run"
+          command: "clusterctl meta salvage --dry-run"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#purges_held"
       - alert: CadoleNoBackup
         expr: "max by (code, id, place) (cadole_problem{code=\"NO_BACKUP\"})"

@@ -98,7 +98,7 @@ fn of_code(code: &Code) -> Alert {
         "MASS_DELETION" => (
             ", actor, as_of",
             " It began after {{ $labels.as_of }}, by {{ $labels.actor }}. \
-             To undo it: clusterctl restore {{ $labels.id }} --as-of {{ $labels.as_of }}",
+             To undo it: clusterctl tenant restore {{ $labels.id }} --as-of {{ $labels.as_of }}",
         ),
         _ => ("", ""),
     };

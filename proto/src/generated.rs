@@ -1355,7 +1355,7 @@ pub struct WriteShard {
     #[prost(bytes = "bytes", tag = "7")]
     pub grant: ::prost::bytes::Bytes,
     /// An operator writes a shard of a committed extent again, after its lease. Nodes allow that only while they keep the shards for
-    /// a salvage.
+    /// a salvage, and only with a certificate that was issued after the restore.
     #[prost(bool, tag = "8")]
     pub is_salvage: bool,
 }
@@ -1837,7 +1837,7 @@ pub struct Upkeep {
     /// From level 4 on.
     #[prost(message, optional, tag = "6")]
     pub node_limits: ::core::option::Option<NodeLimits>,
-    /// From level 4 on: the places that have lately got a backup, the most recent one last.
+    /// From level 4 on: the places that have lately got a backup, in the order of their oldest backups.
     #[prost(message, repeated, tag = "7")]
     pub backup_places: ::prost::alloc::vec::Vec<BackupPlace>,
 }
@@ -6836,9 +6836,9 @@ pub struct TraceExtentReply {
     /// The extent itself, or its successors in their order. Empty if no version or upload has the extent.
     #[prost(message, repeated, tag = "1")]
     pub current: ::prost::alloc::vec::Vec<ExtentRef>,
-    /// The metadata was restored lately, and the nodes still keep the shards for a salvage.
-    #[prost(bool, tag = "2")]
-    pub is_salvaging: bool,
+    /// The time at which the metadata was restored, while the nodes still keep the shards for a salvage. Otherwise 0.
+    #[prost(uint64, tag = "2")]
+    pub restored_ms: u64,
 }
 /// An extent, and the one or two extents that have its bytes under another code.
 #[derive(Clone, PartialEq, ::prost::Message)]

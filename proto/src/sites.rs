@@ -230,11 +230,18 @@ impl fmt::Display for Collection {
     }
 }
 
+impl crate::wire::Restoration {
+    /// The time at which the metadata was restored.
+    pub fn restored_ms(&self) -> u64 {
+        self.orphans_kept_until_ms.saturating_sub(ORPHANS_KEPT_MS)
+    }
+}
+
 impl fmt::Display for Lineage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "cluster {}", hex(&self.cluster_id))?;
         self.restoration.iter().try_for_each(|restored| {
-            let time = Timestamp::from_millis(restored.orphans_kept_until_ms.saturating_sub(ORPHANS_KEPT_MS));
+            let time = Timestamp::from_millis(restored.restored_ms());
             write!(f, " (restored at {time} to its state of {})", Timestamp::from_millis(restored.state_ms))
         })
     }

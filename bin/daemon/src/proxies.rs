@@ -7,6 +7,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use hyper::http::HeaderMap;
+use ipnet::IpNet;
 use serde::Deserialize;
 
 /// The proxies whose word on a client's address counts.
@@ -32,10 +33,7 @@ pub enum ProxyHeader {
 /// The addresses with a common prefix.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub struct Network {
-    first: IpAddr,
-    host_bits: u32,
-}
+pub struct Network(IpNet);
 
 impl Proxies {
     /// The first address on the way back from `peer` that is not a trusted proxy. If a proxy names no address, it counts as the
@@ -48,7 +46,7 @@ impl Proxies {
         let mut entries =
             headers.get_all(name).iter().rev().flat_map(|line| split_back(line.as_bytes(), b','));
         let mut client = peer.to_canonical();
-        while self.networks.iter().any(|network| network.contains(client))
+        while self.networks.iter().any(|network| network.0.contains(&client))
             && let Some(earlier) = entries.next().and_then(|entry| self.address(entry))
         {
             client = earlier.to_canonical();
@@ -85,12 +83,6 @@ fn split_back(text: &[u8], separator: u8) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-impl Network {
-    fn contains(&self, address: IpAddr) -> bool {
-        address.is_ipv4() == self.first.is_ipv4() && (bits(address) ^ bits(self.first)) >> self.host_bits == 0
-    }
-}
-
 impl TryFrom<String> for Network {
     type Error = String;
 
@@ -99,25 +91,17 @@ impl TryFrom<String> for Network {
         let (first, prefix) =
             text.split_once('/').map_or((&*text, None), |(first, rest)| (first, Some(rest)));
         let first = first.parse::<IpAddr>().map_err(|_| wrong())?.to_canonical();
-        let width: u32 = if first.is_ipv4() { 32 } else { 128 };
-        let prefix = prefix.map_or(Ok(width), str::parse).map_err(|_| wrong())?;
-        let host_bits = width.checked_sub(prefix).ok_or_else(wrong)?;
+        let prefix = prefix.map_or(Ok(IpNet::from(first).prefix_len()), str::parse).map_err(|_| wrong())?;
+        let network = IpNet::new(first, prefix).map_err(|_| wrong())?;
         if prefix == 0 {
             return Err(format!("{text:?} would let every client choose its address: list only the proxies"));
         }
-        if bits(first).trailing_zeros() < host_bits {
+        if network.network() != first {
             return Err(format!(
                 "{text:?} is ambiguous: write {first} alone, or the first address of the network"
             ));
         }
-        Ok(Self { first, host_bits })
-    }
-}
-
-fn bits(address: IpAddr) -> u128 {
-    match address {
-        IpAddr::V4(address) => address.to_bits().into(),
-        IpAddr::V6(address) => address.to_bits(),
+        Ok(Self(network))
     }
 }
 

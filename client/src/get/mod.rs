@@ -138,10 +138,10 @@ impl<E: Env> ObjectStream<E> {
         mut options: GetOptions,
     ) -> Result<Self, GetError> {
         let (plan, call) = {
-            let left = session.countdown(options.timeout);
+            let limit = exact::SharedLimit::new(&session, options.timeout);
             let ask = |version| {
                 let call = first_call(tenant, bucket, key, Some(version), &options);
-                ask_plan(&session, call.clone(), left()).map_ok(|plan| (plan, call))
+                limit.named_in(ask_plan(&session, call.clone(), limit.left())).map_ok(|plan| (plan, call))
             };
             exact::find(key, (selection.version, false), ask, |found| &found.0.object).await?
         };

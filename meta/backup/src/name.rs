@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use chrono::NaiveDate;
 use proto::text::hex;
 use proto::time::Period;
 use proto::{Timestamp, wire};
@@ -26,10 +25,7 @@ pub struct Name {
 
 /// Parses `20261225T181000Z`.
 fn parse_time(text: &str) -> Option<Timestamp> {
-    let number = |from: usize, to: usize| text.get(from..to)?.parse::<u32>().ok();
-    let day = NaiveDate::from_ymd_opt(number(0, 4)?.try_into().ok()?, number(4, 6)?, number(6, 8)?)?;
-    let time = day.and_hms_opt(number(9, 11)?, number(11, 13)?, number(13, 15)?)?;
-    Some(Timestamp::from_millis(time.and_utc().timestamp_millis().try_into().ok()?))
+    Some(Timestamp::from_millis(text.parse::<jiff::Timestamp>().ok()?.as_millisecond().try_into().ok()?))
 }
 
 impl Name {

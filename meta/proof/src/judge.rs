@@ -175,9 +175,20 @@ impl Tally {
                 objects: Vec::new(),
             };
             self.findings.insert((worst.readable, view.id, extent.id), finding);
-            if self.findings.len() > self.findings_max {
-                self.findings.pop_last();
-            }
+        }
+        self.drop_excess();
+    }
+
+    pub(crate) fn merge(&mut self, other: Self) {
+        self.counts.add(&other.counts);
+        self.tolerance = self.tolerance.min_of(other.tolerance);
+        self.findings.extend(other.findings);
+        self.drop_excess();
+    }
+
+    fn drop_excess(&mut self) {
+        while self.findings.len() > self.findings_max {
+            self.findings.pop_last();
         }
     }
 }

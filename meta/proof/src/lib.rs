@@ -6,6 +6,7 @@
 //! | module | does |
 //! | --- | --- |
 //! | `prover` | walks the groups, and tells faults from deletions and moves |
+//! | `checkpoint` | lets an interrupted proof continue |
 //! | `disks` | lists and reads shards |
 //! | `judge` | decides what the answers mean |
 //! | `sample` | chooses stripes, and computes the confidence |
@@ -14,6 +15,7 @@
 //!
 //! A proof sends only queries, so it needs no particular level of the cluster. The caller reads and writes the files.
 
+mod checkpoint;
 mod disks;
 mod judge;
 mod owners;
@@ -22,6 +24,7 @@ mod report;
 mod sample;
 mod signed;
 
+pub use checkpoint::Checkpoint;
 pub use prover::{Options, Progress, Prover};
 pub use report::{
     Confidence, Counts, Fault, Finding, Owner, OwnerKind, Recoding, Report, ShardFault, Tolerated, Verdict,

@@ -28,7 +28,7 @@ pub(crate) async fn name<E: Env>(
     prover: &Prover<E>,
     ids: Vec<(u32, Bytes)>,
     findings: &mut [Finding],
-    progress: &dyn Fn(Progress),
+    progress: &dyn Fn(Progress<'_>),
 ) -> Result<(), Error> {
     if findings.is_empty() {
         return Ok(());

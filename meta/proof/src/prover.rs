@@ -17,9 +17,9 @@ use proto::{ClusterId, DiskId, ExtentId, GroupId, Request, wire};
 
 use crate::disks::Disks;
 use crate::judge::{Evidence, Extent, GroupView, Tally};
-use crate::report::{Fault, Report};
+use crate::report::{Fault, Report, Verdict};
 use crate::sample::{Sample, confidence};
-use crate::{Error, SignedReport, owners};
+use crate::{Checkpoint, Error, SignedReport, owners};
 
 /// Groups that are checked at once.
 const GROUPS_AT_ONCE: usize = 8;
@@ -44,6 +44,8 @@ pub struct Options {
     pub page_extents: u32,
     /// The time limit of a call.
     pub timeout: Duration,
+    /// The last checkpoint of an interrupted proof with the same cluster, groups and sample.
+    pub checkpoint: Option<Checkpoint>,
 }
 
 impl Default for Options {
@@ -59,15 +61,18 @@ impl Default for Options {
             findings_max: 10_000,
             page_extents: 960,
             timeout,
+            checkpoint: None,
         }
     }
 }
 
 /// The state of a running proof.
 #[derive(Clone, Copy, Debug)]
-pub enum Progress {
+pub enum Progress<'a> {
     /// The first number of extents is checked, of about the second number.
     Checking(u64, u64),
+    /// Another group has passed.
+    Passed(&'a Checkpoint),
     /// This many rows of the metadata were searched for the names of objects.
     Naming(u64),
 }
@@ -89,42 +94,50 @@ impl<E: Env> Prover<E> {
     /// # Errors
     ///
     /// See [`Error`]. The failures of storage nodes are findings, and not errors.
-    pub async fn run(&self, progress: &dyn Fn(Progress)) -> Result<SignedReport, Error> {
+    pub async fn run(&self, progress: &dyn Fn(Progress<'_>)) -> Result<SignedReport, Error> {
         let (caller, options) = (self.leader.caller(), &self.options);
         let status = self.ask(wire::GetStatus::first_page()).await?;
         let cluster = ClusterId::from_wire(&status.cluster_id)?;
         caller.local().join(cluster).map_err(CallError::from)?;
         let recoding = self.recoding().await?;
         let map = self.topology().await?;
-        let groups = options.groups.clone().unwrap_or_else(|| map.groups().keys().map(|id| id.0).collect());
+        let mut groups =
+            options.groups.clone().unwrap_or_else(|| map.groups().keys().map(|id| id.0).collect());
         let (extents, stripes) = estimate(&status, &map, groups.len());
+        let passed = options.checkpoint.clone().unwrap_or(Checkpoint::new(status.cluster_time_ms, stripes));
+        groups.retain(|group| !passed.groups.contains(group));
         let walk = Walk {
             prover: self,
             disks: Disks::new(
                 caller,
                 options,
-                Sample::new(caller.env().rng().u64(), options.sample, stripes),
+                Sample::new(caller.env().rng().u64(), options.sample, passed.stripes),
             ),
             map: Lock::new(map),
-            tally: Lock::new(Tally::new(options.findings_max)),
-            progress: &|done| progress(Progress::Checking(done, extents.max(done))),
+            extents,
+            extents_done: Lock::new(passed.counts.extents),
+            passed: Lock::new(passed),
+            failed: Lock::new(Tally::new(options.findings_max)),
+            progress,
         };
         stream::iter(groups)
             .map(Ok)
             .try_for_each_concurrent(GROUPS_AT_ONCE, |group| walk.group(GroupId(group)))
             .await?;
-        let Tally { counts, tolerance, findings, .. } =
-            std::mem::replace(&mut *walk.tally.lock(), Tally::new(0));
+        let passed = walk.passed.lock().clone();
+        let Tally { mut counts, tolerance, findings, .. } =
+            std::mem::replace(&mut *walk.failed.lock(), Tally::new(0));
+        counts.add(&passed.counts);
         let (ids, mut findings): (Vec<_>, Vec<_>) =
             findings.into_iter().map(|((_, group, id), finding)| ((group.0, id.to_wire()), finding)).unzip();
         let named = owners::name(self, ids, &mut findings, progress).await;
         let report = Report {
             cluster: cluster.to_string(),
-            began_ms: status.cluster_time_ms,
+            began_ms: passed.began_ms,
             ended_ms: self.leader.cluster_now().as_millis(),
             groups: options.groups.clone(),
             verdict: counts.verdict(),
-            tolerates: (counts.extents > 0).then(|| tolerance.into()),
+            tolerates: (counts.extents > 0).then(|| tolerance.min_of(passed.tolerance()).into()),
             counts,
             confidence: confidence(&counts),
             findings,
@@ -192,8 +205,13 @@ struct Walk<'a, E: Env> {
     prover: &'a Prover<E>,
     disks: Disks<'a, E>,
     map: Lock<Arc<ClusterMap>>,
-    tally: Lock<Tally>,
-    progress: &'a dyn Fn(u64),
+    /// The estimated number of all extents.
+    extents: u64,
+    extents_done: Lock<u64>,
+    passed: Lock<Checkpoint>,
+    /// The finished groups that have findings.
+    failed: Lock<Tally>,
+    progress: &'a dyn Fn(Progress<'_>),
 }
 
 impl<E: Env> Walk<'_, E> {
@@ -201,6 +219,7 @@ impl<E: Env> Walk<'_, E> {
         // The end is fixed first, or a slow proof would never catch up with the writers.
         let (mut after, mut end) = (Bytes::new(), Bytes::new());
         self.scan(group, Bytes::new(), ExtentId(u128::MAX), |id| end = id).await?;
+        let mut tally = Tally::new(self.prover.options.findings_max);
         while after < end {
             let page = self.page(group, after, self.prover.options.page_extents).await?.extents;
             let Some(last) = page.last() else { break };
@@ -211,20 +230,33 @@ impl<E: Env> Walk<'_, E> {
                 Ok(Extent { id: ExtentId::from_wire(&extent.id)?, layout, missing: extent.missing })
             };
             let extents = page.iter().map(parse).collect::<Result<_, Error>>()?;
-            self.settle(view, extents).await?;
-            let done = self.tally.lock().counts.extents;
-            (self.progress)(done);
+            self.settle(view, extents, &mut tally).await?;
+            let mut done = self.extents_done.lock();
+            *done += page.len() as u64;
+            (self.progress)(Progress::Checking(*done, self.extents.max(*done)));
+        }
+        if tally.counts.verdict() == Verdict::Passed {
+            let mut passed = self.passed.lock();
+            passed.add(group, &tally);
+            (self.progress)(Progress::Passed(&passed));
+        } else {
+            self.failed.lock().merge(tally);
         }
         Ok(())
     }
 
     /// Examines extents until each of them is judged or deleted.
-    async fn settle(&self, mut view: GroupView, mut extents: Vec<Extent>) -> Result<(), Error> {
+    async fn settle(
+        &self,
+        mut view: GroupView,
+        mut extents: Vec<Extent>,
+        tally: &mut Tally,
+    ) -> Result<(), Error> {
         for round in 0..ROUNDS_MAX {
             let examined = self.disks.examine(&view, &extents).await;
             let (whole, faulty): (Vec<_>, Vec<_>) =
                 examined.into_iter().partition(|evidence| evidence.faults.is_empty());
-            self.tally.lock().add(&view, whole);
+            tally.add(&view, whole);
             let (Some(first), Some(last)) = (faulty.first(), faulty.last()) else { return Ok(()) };
             let (before, mut existing) =
                 (ExtentId(first.extent.id.0.saturating_sub(1)).to_wire(), BTreeSet::new());
@@ -238,7 +270,7 @@ impl<E: Env> Walk<'_, E> {
             let faulty =
                 faulty.into_iter().filter(|evidence| existing.contains(&evidence.extent.id.to_wire()));
             let (doubtful, certain): (Vec<_>, Vec<_>) = faulty.partition(is_doubtful);
-            self.tally.lock().add(&view, certain);
+            tally.add(&view, certain);
             if doubtful.is_empty() {
                 return Ok(());
             }

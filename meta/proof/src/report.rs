@@ -105,6 +105,8 @@ impl Counts {
         self.stripes_sampled += other.stripes_sampled;
         self.stripes_failed += other.stripes_failed;
         self.bytes_read += other.bytes_read;
+        self.extents_degraded += other.extents_degraded;
+        self.extents_unreadable += other.extents_unreadable;
     }
 
     pub(crate) fn verdict(&self) -> Verdict {

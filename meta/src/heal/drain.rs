@@ -41,10 +41,13 @@ pub(super) struct Drainer {
 /// The planned disk of each slot.
 type Targets = BTreeMap<(GroupId, SlotIndex), DiskId>;
 
-/// For each disk, the last group of the last search that found no possible move.
+/// The place at which the search for a move continues.
 #[derive(Clone, Debug, Default)]
 struct Cursor {
+    /// For each disk, the last group of the last search that found no possible move.
     after: BTreeMap<DiskId, GroupId>,
+    /// The number of candidates that the last rounds have tried in vain. They must not keep the later ones from moving.
+    tried: usize,
 }
 
 struct Candidate<'a> {
@@ -98,11 +101,16 @@ impl Cursor {
             candidates.iter().map(|candidate| (candidate.disk, candidate.group.id)).collect();
         candidates.sort_by_key(|candidate| (candidate.tolerated, candidate.group.id, candidate.slot));
         let (mut moved, mut tries) = (BTreeSet::new(), 0);
-        for Candidate { disk, group, slot, .. } in candidates {
+        let tried = std::mem::take(&mut self.tried);
+        for (place, Candidate { disk, group, slot, .. }) in candidates.into_iter().enumerate().skip(tried) {
             if round.left() == 0 {
                 return Ok(());
             }
             if tries >= TRIES_MAX {
+                if moved.is_empty() {
+                    self.tried = place;
+                    return Ok(());
+                }
                 break;
             }
             let leaves = leaves.entry(disk).or_default();

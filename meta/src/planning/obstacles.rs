@@ -61,7 +61,7 @@ fn of_move(state: &MetaState, conditions: &DiskConditions, group: GroupId, slot:
     if conditions.without_room.contains(&(disk, group)) {
         return Some(format!(
             "disk {disk} has filled up while it receives a slot of group {group}, and passes other slots on. If this lasts, add disks \
-             beside it, or delete objects and type `clusterctl purge TENANT`"
+             beside it, or delete objects and type `clusterctl tenant purge TENANT`"
         ));
     }
     absence(state, disk).filter(|_| state.map().disk_health(disk) == Health::Down)

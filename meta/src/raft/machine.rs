@@ -158,6 +158,8 @@ impl<S: Kvs> RaftStateMachine<TypeConfig> for StateMachine<S> {
         }
         // A builder that fails answers with the previous snapshot, so there has to be one. The first snapshot is small.
         if self.current().is_none() {
+            // No entry is applied before this call returns.
+            let _busy = self.progress.begin();
             self.take_snapshot().await.map_err(|error| complain(&error)).ok()?;
         }
         Some(Builder { state: self.clone(), is_required: false })

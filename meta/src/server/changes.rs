@@ -146,7 +146,13 @@ impl<E: DaemonEnv> ServerState<E> {
         };
         // Signed clocks bring their own time, which may be earlier than cluster time.
         let is_time = matches!(action, Action::WitnessTime(_));
-        let proposed_ms = if is_time { 0 } else { self.raft.wall().as_millis() };
+        let wall = self.raft.wall();
+        if let Action::ImportVersions(import) = &action
+            && self.raft.leadership().leads
+        {
+            self.read_local(|state| state.check_import_times(import, wall))?;
+        }
+        let proposed_ms = if is_time { 0 } else { wall.as_millis() };
         let command = wire::Command { proposed_ms, level, software, action: Some(action), ..head };
         match self.propose_in_turn(command).await?.outcome {
             Some(Outcome::Failure(failure)) => Err(refused(failure)),

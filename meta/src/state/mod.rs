@@ -206,7 +206,7 @@ impl MetaState {
         })?;
         for_each_row(kv, t::GARBAGE, t::whole_table(), |key, value| {
             let (group, _) = t::extent_of(&key)?;
-            self.work.garbage(group, &[], &decode::<wire::GarbageRow>(t::GARBAGE, value)?.slots);
+            self.work.garbage(&key, group, &[], &decode::<wire::GarbageRow>(t::GARBAGE, value)?.slots);
             Ok(())
         })
     }

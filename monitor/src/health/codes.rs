@@ -168,7 +168,7 @@ codes! {
     BELOW_POLICY, Storage, Info, "6h", "clusterctl group ls --problems",
         "Some files are spread over fewer racks than planned. They move once enough racks are available.",
         "Certains fichiers sont répartis sur moins d’armoires que prévu. Ils seront déplacés dès qu’assez d’armoires seront disponibles.";
-    MASS_DELETION, Tenant, Critical, "0s", "clusterctl freeze {id}",
+    MASS_DELETION, Tenant, Critical, "0s", "clusterctl tenant freeze {id}",
         "A large part of an organisation’s files was deleted or replaced. This may be an attack.",
         "Une grande partie des fichiers d’une collectivité a été supprimée ou remplacée. Il peut s’agir d’une attaque.";
     TENANT_FROZEN, Tenant, Warning, "0s", "clusterctl health",
@@ -180,10 +180,10 @@ codes! {
     METADATA_NEAR_FULL, Tenant, Warning, "15m", "clusterctl usage",
         "The servers that keep the list of files will need more space.",
         "Les serveurs qui tiennent la liste des fichiers vont avoir besoin de plus de place.";
-    DELETED_OVER_LIMIT, Tenant, Critical, "1m", "clusterctl purge {id} --dry-run",
+    DELETED_OVER_LIMIT, Tenant, Critical, "1m", "clusterctl tenant purge {id} --dry-run",
         "An organisation cannot store new files, because its deleted files take too much space.",
         "Une collectivité ne peut plus enregistrer de fichiers, car ses fichiers supprimés occupent trop de place.";
-    DELETED_NEAR_LIMIT, Tenant, Warning, "15m", "clusterctl purge {id} --dry-run",
+    DELETED_NEAR_LIMIT, Tenant, Warning, "15m", "clusterctl tenant purge {id} --dry-run",
         "The deleted files of an organisation take more than half of the space that is allowed for them.",
         "Les fichiers supprimés d’une collectivité occupent plus de la moitié de la place qui leur est accordée.";
     KEY_SUSPENDED, Tenant, Warning, "0s", "clusterctl health",
@@ -225,7 +225,7 @@ codes! {
     VAULT_NO_DRILL, Notice, Warning, "1h", "clusterctl vault status",
         "The operators have never checked that they can open the encrypted copy.",
         "Les exploitants n’ont jamais vérifié qu’ils peuvent ouvrir la copie chiffrée.";
-    PURGES_HELD, Notice, Warning, "5m", "clusterctl salvage --dry-run",
+    PURGES_HELD, Notice, Warning, "5m", "clusterctl meta salvage --dry-run",
         "The list of files was restored from a backup. Newer files can be salvaged for a limited time, during which nothing is erased.",
         "La liste des fichiers a été restaurée. Les fichiers plus récents sont récupérables pendant un temps limité, durant lequel rien n’est effacé.";
     NO_BACKUP, Notice, Warning, "1d", "systemctl enable --now cadole-backup.timer",

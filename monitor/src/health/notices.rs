@@ -72,17 +72,21 @@ fn node_limits(status: &wire::GetStatusReply) -> Option<Problem> {
     ))
 }
 
+/// The last restore of the metadata, while the nodes keep the shards for a salvage.
+pub(super) fn recent_restore(status: &wire::GetStatusReply) -> Option<wire::Restoration> {
+    status.upkeep.as_ref()?.restoration.filter(|last| status.cluster_time_ms < last.orphans_kept_until_ms)
+}
+
 fn purges_held(status: &wire::GetStatusReply) -> Option<Problem> {
-    let restoration = status.upkeep.as_ref()?.restoration.as_ref()?;
-    let is_held =
-        status.protection.as_ref()?.has_ledgers && status.cluster_time_ms < restoration.orphans_kept_until_ms;
+    let restoration = recent_restore(status)?;
+    let is_held = status.protection.as_ref()?.has_ledgers;
     let text = format!(
-        "the metadata was restored to the state of {}: newer objects can be salvaged until {}, and nothing is purged or expired \
+        "the metadata was restored: objects that were lost since {} can be salvaged until {}, and nothing is purged or expired \
          until then",
         Timestamp::from_millis(restoration.state_ms),
         Timestamp::from_millis(restoration.orphans_kept_until_ms)
     );
-    is_held.then(|| of_cluster("PURGES_HELD", text, "before that time: clusterctl salvage"))
+    is_held.then(|| of_cluster("PURGES_HELD", text, "before that time: clusterctl meta salvage"))
 }
 
 fn undecided(status: &wire::GetStatusReply) -> Option<Problem> {

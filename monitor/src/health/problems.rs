@@ -20,7 +20,7 @@ const NODES_NAMED_MAX: usize = 8;
 const HEALS: &str =
     "nothing to do: the cluster repairs this when the disks answer; to watch it: clusterctl group ls";
 const MAKE_ROOM: &str =
-    "add disks, then clusterctl rebalance; or delete objects, then clusterctl purge TENANT";
+    "add disks, then clusterctl rebalance; or delete objects, then clusterctl tenant purge TENANT";
 
 /// Returns the problems, the worst first.
 pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
@@ -74,10 +74,9 @@ fn redundancy(status: &wire::GetStatusReply, list: &mut List) {
 
 /// In the days after a restore of the metadata, a salvage comes before any other advice about lost shards.
 fn after_salvage(status: &wire::GetStatusReply, advice: &str) -> String {
-    let restoration = status.upkeep.as_ref().and_then(|upkeep| upkeep.restoration);
-    if restoration.is_some_and(|last| status.cluster_time_ms < last.orphans_kept_until_ms) {
+    if super::notices::recent_restore(status).is_some() {
         return format!(
-            "first type `clusterctl salvage`, which rebuilds data that was recoded since the restored backup; then {advice}"
+            "first type `clusterctl meta salvage`, which rebuilds data that was recoded since the restored backup; then {advice}"
         );
     }
     advice.to_owned()

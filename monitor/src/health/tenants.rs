@@ -35,11 +35,11 @@ pub(crate) fn before(alarm: &wire::MassDeletion) -> String {
 pub(crate) fn recovery_commands(ledger: &wire::Ledger, alarm: &wire::MassDeletion) -> [Option<String>; 5] {
     let (tenant, time) = (&ledger.tenant, before(alarm));
     [
-        ledger.frozen.is_none().then(|| format!("clusterctl freeze {tenant}")),
-        Some(format!("clusterctl incident {tenant} --since {time}")),
+        ledger.frozen.is_none().then(|| format!("clusterctl tenant freeze {tenant}")),
+        Some(format!("clusterctl tenant incident {tenant} --since {time}")),
         alarm.actor.as_ref().and_then(wire::Actor::stop_command),
-        Some(format!("clusterctl restore {tenant} --as-of {time}")),
-        Some(format!("clusterctl thaw {tenant}")),
+        Some(format!("clusterctl tenant restore {tenant} --as-of {time}")),
+        Some(format!("clusterctl tenant thaw {tenant}")),
     ]
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn recovery_commands(ledger: &wire::Ledger, alarm: &wire::MassDeletio
 fn recovery_line(ledger: &wire::Ledger, alarm: &wire::MassDeletion) -> String {
     let [steps @ .., thaw] = recovery_commands(ledger, alarm);
     format!(
-        "{}; afterwards: {}; after a false alarm: clusterctl incident {} --close",
+        "{}; afterwards: {}; after a false alarm: clusterctl tenant incident {} --close",
         Vec::from_iter(steps.into_iter().flatten()).join("; "),
         thaw.unwrap_or_default(),
         ledger.tenant
@@ -99,7 +99,7 @@ fn metadata(shortage: &wire::MetadataShortage) -> Problem {
             size(shortage.reserve_bytes),
             size(shortage.row_bytes)
         ),
-        next: "enlarge the volumes, or delete other files there; or delete objects, then clusterctl purge TENANT".to_owned(),
+        next: "enlarge the volumes, or delete other files there; or delete objects, then clusterctl tenant purge TENANT".to_owned(),
     }
 }
 
@@ -113,7 +113,7 @@ fn frozen(ledger: &wire::Ledger) -> Option<Problem> {
             "tenant {tenant} has been frozen since {since} ({}): its writes are refused",
             frozen.reason
         ),
-        next: format!("when its data and credentials are safe: clusterctl thaw {tenant}"),
+        next: format!("when its data and credentials are safe: clusterctl tenant thaw {tenant}"),
     })
 }
 
@@ -145,7 +145,9 @@ fn deleted(ledger: &wire::Ledger, status: &wire::LedgerStatus) -> Option<Problem
             size(used),
             size(max)
         ),
-        next: format!("{remedy}; or, if no deleted version has to be restored: clusterctl purge {tenant}"),
+        next: format!(
+            "{remedy}; or, if no deleted version has to be restored: clusterctl tenant purge {tenant}"
+        ),
     })
 }
 
@@ -215,10 +217,10 @@ mod tests {
         );
         assert_eq!(
             found[0].next,
-            "clusterctl freeze dijon; clusterctl incident dijon --since 2026-12-25T23:39:59.999Z; \
+            "clusterctl tenant freeze dijon; clusterctl tenant incident dijon --since 2026-12-25T23:39:59.999Z; \
              clusterctl s3 key suspend CKSTOLEN4QX7M2PLW9AB; \
-             clusterctl restore dijon --as-of 2026-12-25T23:39:59.999Z; afterwards: clusterctl thaw dijon; \
-             after a false alarm: clusterctl incident dijon --close"
+             clusterctl tenant restore dijon --as-of 2026-12-25T23:39:59.999Z; afterwards: clusterctl tenant thaw dijon; \
+             after a false alarm: clusterctl tenant incident dijon --close"
         );
         assert_eq!(
             before(&wire::MassDeletion { began_ms: 1008, ..Default::default() }),

@@ -122,8 +122,9 @@ pub fn small_disks(status: &wire::GetStatusReply) -> Option<Problem> {
         profile.name,
         size(profile.shard_bytes.into())
     );
-    (bytes_max < profile.shard_bytes.into())
-        .then(|| of_cluster("DISK_TOO_SMALL", text, "use larger disks, or a profile with a smaller --shard"))
+    (bytes_max < profile.shard_bytes.into()).then(|| {
+        of_cluster("DISK_TOO_SMALL", text, "use larger disks, or a profile with a smaller --shard-size")
+    })
 }
 
 /// While disks are away or slots move, the best spread is not known.

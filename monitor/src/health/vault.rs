@@ -25,7 +25,7 @@ pub(super) fn alarms(status: &wire::GetStatusReply) -> impl Iterator<Item = Prob
                 subject: Subject::Tenant(tenant.clone()),
                 text: format!("at {}, the vault noticed that {event}", Timestamp::from_millis(time_ms)),
                 next: format!(
-                    "at the source: clusterctl incident {tenant}; once the old points may expire, at the vault: \
+                    "at the source: clusterctl tenant incident {tenant}; once the old points may expire, at the vault: \
                      clusterctl vault accept {tenant}"
                 ),
             })

@@ -217,7 +217,7 @@ impl Page<'_> {
                 @if let Some(command) = command { li { (step) (command_line(command)) } }
             } }
             p { (language.pick("If this was intended, end the alarm:", "Si c’était voulu, clore l’alerte\u{a0}:")) }
-            (command_line(&format!("clusterctl incident {} --close", ledger.tenant)))
+            (command_line(&format!("clusterctl tenant incident {} --close", ledger.tenant)))
         }
     }
 }

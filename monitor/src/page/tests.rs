@@ -65,8 +65,8 @@ fn an_attack_comes_first() {
         "<h1>Possible attack",
         "<strong>dijon</strong>: 15,000 files (1.1 TB) since 2026-12-25 23:40 UTC",
         "CKSTOLEN4QX7M2PLW9AB",
-        "clusterctl freeze dijon",
-        "clusterctl restore dijon --as-of 2026-12-25T23:39:59.999Z",
+        "clusterctl tenant freeze dijon",
+        "clusterctl tenant restore dijon --as-of 2026-12-25T23:39:59.999Z",
     ];
     says(page.split_once("<details>").unwrap().0, &visible, &["is safe", "No file would be lost"]);
     for language in [Language::English, Language::French] {

@@ -195,7 +195,8 @@ impl Answers {
     /// The fewest stripes of an extent that are enough for a majority.
     ///
     /// The old extent of a recoding goes only if all voters name the same successors. A leader can show its followers different
-    /// logs. It could then free the old extent with one follower, and the new extents with the other.
+    /// logs. It could then free the old extent with one follower, and the new extents with the other. For the same reason, an orphaned
+    /// new extent goes only if all voters send an empty row.
     fn needed(&self, voters: &Voters, place: usize) -> Option<u32> {
         let named = Vec::from_iter(
             self.of(voters).filter_map(|reply| reply.successors.get(&u32::try_from(place).ok()?)),

@@ -15,7 +15,7 @@ use crate::disks::StoreOf;
 use crate::node::Node;
 use crate::repair::damage::Loss;
 use crate::repair::reconcile::Pass;
-use crate::repair::report::record_lost;
+use crate::repair::report::{record_lost, report_lost};
 use crate::run::{ExpectedShard, bytes_of, names_of, runs};
 use store::{Presence, StoreError};
 
@@ -86,6 +86,10 @@ impl<E: DaemonEnv> Reader<'_, E> {
             for run in Vec::from_iter(runs(&page.to_verify, run_bytes)) {
                 self.take_time().await;
                 self.look_at(run, &mut cursor).await?;
+            }
+            // A crash would forget the lost shards, and keep the record that they were read.
+            while node.repair.lost.has(self.disk) {
+                report_lost(node).await?;
             }
             let Some(through) = page.next_after else { break };
             cursor.through = through.to_wire();

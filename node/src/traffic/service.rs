@@ -16,7 +16,7 @@ use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{
     DiskId, Epoch, ErrorCode, Failure, GroupId, Identity, InvalidInput, Role, ShardName, Statement,
-    TenantTag, wire,
+    TenantTag, Timestamp, wire,
 };
 
 use super::orphans;
@@ -80,7 +80,7 @@ impl<E: DaemonEnv> ShardService<E> {
         let tenant_tag = TenantTag(call.tenant_tag);
         check_tenant(&incoming.peer, tenant_tag)?;
         if call.is_salvage {
-            Box::pin(self.check_salvage(&incoming.peer, &name)).await?;
+            Box::pin(self.check_salvage(&incoming.peer, incoming.peer_serial.issued(), &name)).await?;
         } else {
             self.check_grant(&incoming.peer, &call.grant, Scope::Write(name.extent.granted()))?;
         }
@@ -132,20 +132,34 @@ impl<E: DaemonEnv> ShardService<E> {
         Ok(Answer::new(Reply::WriteShard(acknowledge(&written))))
     }
 
-    /// A restored state may name extents whose shards a recoding has released. An operator may then write them again. The store
-    /// replaces no intact shard.
-    async fn check_salvage(&self, peer: &Identity, name: &ShardName) -> Result<(), Failure> {
-        if peer.role() == Role::Operator {
-            let extent = name.extent.to_wire();
-            let trace = wire::TraceExtent { group: name.group.0, extent: extent.clone() };
-            let found = self.0.membership.ask(trace).await?;
-            if found.is_salvaging && found.current.iter().any(|current| current.id == extent) {
-                return Ok(());
-            }
+    /// A restored state may name extents whose shards a recoding has released. An operator may then write them again.
+    ///
+    /// The node cannot check these bytes, and wrong ones would take the place of a locked version. So the keeper of the CA key has
+    /// to agree, by issuing a certificate. A renewal does not count.
+    async fn check_salvage(
+        &self,
+        peer: &Identity,
+        issued: Timestamp,
+        name: &ShardName,
+    ) -> Result<(), Failure> {
+        let refuse = |text| Err(Failure::new(ErrorCode::Forbidden, text));
+        if peer.role() != Role::Operator {
+            return refuse("only an operator writes a committed extent again");
         }
-        let text =
-            "only an operator writes a committed extent again, in the days after a restore of the metadata";
-        Err(Failure::new(ErrorCode::Forbidden, text))
+        let extent = name.extent.to_wire();
+        let trace = wire::TraceExtent { group: name.group.0, extent: extent.clone() };
+        let found = self.0.membership.ask(trace).await?;
+        if found.restored_ms == 0 || found.current.iter().all(|current| current.id != extent) {
+            return refuse(
+                "only a committed extent is written again, in the days after a restore of the metadata",
+            );
+        }
+        if issued.as_millis() < found.restored_ms {
+            return refuse(
+                "your certificate is older than the restore of the metadata: get a new one with `cadoled ca issue`, and salvage again",
+            );
+        }
+        Ok(())
     }
 
     /// Nodes write the new extents of recodings, and clients all others. A recoding stops before the disk is short of space, or a

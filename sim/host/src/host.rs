@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use env::{DaemonEnv, Env, Volume};
-use proto::{Identity, Timestamp};
+use proto::{Identity, Serial, Timestamp};
 
 use crate::clock::{ClockState, SimClock};
 use crate::disk::{DiskDevice, SimDisks};
@@ -49,6 +49,7 @@ pub(crate) struct HostState {
     id: HostId,
     name: String,
     identity: Identity,
+    serial: Mutex<Serial>,
     life: AtomicU64,
     lives: AtomicU64,
     power_failed: Mutex<Option<Duration>>,
@@ -80,6 +81,10 @@ impl HostState {
 
     pub(crate) fn identity(&self) -> &Identity {
         &self.identity
+    }
+
+    pub(crate) fn serial(&self) -> Serial {
+        lock(&self.serial).clone()
     }
 
     pub(crate) fn world(&self) -> &World {
@@ -119,6 +124,7 @@ impl World {
             id,
             name: name.to_owned(),
             identity,
+            serial: Mutex::new(Serial::new(&[&[0x40][..], &id.0.to_be_bytes()].concat())),
             life: AtomicU64::new(DEAD),
             lives: AtomicU64::new(0),
             power_failed: Mutex::new(None),
@@ -267,6 +273,16 @@ impl Host {
     /// The time of the wall clock, in milliseconds since 1970.
     pub fn wall_ms(&self) -> u64 {
         lock(&self.0.clock).wall_ms(self.0.world.now())
+    }
+
+    /// The serial number of the host's certificate. That of a new host has no date.
+    pub fn serial(&self) -> Serial {
+        self.0.serial()
+    }
+
+    /// Gives the host a certificate that is first issued at this time.
+    pub fn issue_certificate(&self, now: Timestamp) {
+        *lock(&self.0.serial) = Serial::issue(&self.0.identity, now, self.0.id.0.into());
     }
 
     /// Sets the end of the host's certificate. Peers do not refuse the certificate afterwards.

@@ -1,9 +1,12 @@
 //! `clusterctl prove` names each extent that lacks a shard, and passes once the cluster has healed.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use proof::{Options, Prover, Report};
+use env::FileName;
+use futures_util::future::select;
+use proof::{Options, Progress, Prover, Report};
 use proto::{DiskId, ShardName, StripeIndex};
 use simhost::{Death, Host};
 
@@ -17,6 +20,9 @@ use crate::world::verdict::Kind;
 pub(super) const NAME: &str = "proofs";
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A shard, and the place of its record. If the place has changed, the shard was repaired and then damaged again.
+type Shortfall = (DiskId, ShardName, Option<(FileName, u64)>);
+
 /// An operator runs proofs until the faults end. They may fail, but a report must have each shortfall that has outlasted its proof.
 pub(crate) async fn during_faults(cluster: &Cluster) {
     let draws = cluster.world.stream(NAME);
@@ -24,7 +30,7 @@ pub(crate) async fn during_faults(cluster: &Cluster) {
         cluster.world.sleep(Duration::from_millis(draws.between(1_000, 12_000))).await;
         let before = shortfalls(cluster);
         let Ok(report) = prove(cluster).await else { continue };
-        for (disk, shard) in before.intersection(&shortfalls(cluster)) {
+        for (disk, shard, _) in before.intersection(&shortfalls(cluster)) {
             cluster.world.probe("a proof met a shortfall");
             if !report.findings.iter().any(|finding| finding.extent == shard.extent.to_string()) {
                 let text =
@@ -55,8 +61,26 @@ pub(crate) async fn after_healing(cluster: &Cluster) {
 
 async fn prove(cluster: &Cluster) -> Checked<Report> {
     let host: Host = cluster.world.add_host("prover", "operator/prover".parse()?);
-    let options = Options { page_extents: 3, timeout: TIMEOUT, ..Options::default() };
-    let signed = Prover::new(host.boot(), cluster.meta_addresses(), options).run(&|_| {}).await;
+    let checkpoint = Cell::new(None);
+    let save = |progress: Progress<'_>| {
+        if let Progress::Passed(passed) = progress {
+            checkpoint.set(Some(passed.clone()));
+        }
+    };
+    let attempt = async || {
+        let options = Options {
+            page_extents: 3,
+            timeout: TIMEOUT,
+            checkpoint: checkpoint.take(),
+            ..Options::default()
+        };
+        Prover::new(host.boot(), cluster.meta_addresses(), options).run(&save).await
+    };
+    // The first attempt is interrupted, and the second one continues from its checkpoint.
+    let pause = cluster.world.sleep(Duration::from_millis(cluster.world.stream(NAME).skewed(1, 2_000)));
+    drop(select(Box::pin(attempt()), Box::pin(pause)).await);
+    host.kill(Death::Process);
+    let signed = attempt().await;
     host.kill(Death::Process);
     let report = signed?.report;
     cluster.faults.note_work(FaultClass::Prove);
@@ -64,18 +88,21 @@ async fn prove(cluster: &Cluster) -> Checked<Report> {
 }
 
 /// The shards of committed extents that are absent or damaged on a present disk, and on the source of their move.
-fn shortfalls(cluster: &Cluster) -> BTreeSet<(DiskId, ShardName)> {
+fn shortfalls(cluster: &Cluster) -> BTreeSet<Shortfall> {
     let Some(latest) = oracle::latest(cluster) else { return BTreeSet::new() };
     let disks = oracle::disks(cluster);
-    let is_present = |disk| latest.disk_uuid(disk).is_some_and(|uuid| disks.by_uuid.contains_key(&uuid));
+    let present = |disk| disks.by_uuid.get(&latest.disk_uuid(disk)?);
     let mut shortfalls = BTreeSet::new();
     for extent in latest.committed() {
         for stripe in (0..latest.stripes(&extent)).map(StripeIndex) {
             let intact = disks.intact(&latest, &extent, stripe);
             for (slot, place) in extent.group.indexed_slots().filter(|(slot, _)| !intact.contains(slot)) {
-                if is_present(place.disk) && place.source().is_none_or(is_present) {
-                    shortfalls
-                        .insert((place.disk, oracle::shard_name(extent.group.id, extent.id, stripe, slot)));
+                if let Some(disk) = present(place.disk)
+                    && place.source().is_none_or(|source| present(source).is_some())
+                {
+                    let shard = oracle::shard_name(extent.group.id, extent.id, stripe, slot);
+                    let record = disk.places.get(&shard).map(|record| (record.file.clone(), record.offset));
+                    shortfalls.insert((place.disk, shard, record));
                 }
             }
         }

@@ -168,12 +168,12 @@ async fn repair(cluster: &Arc<Cluster>, draws: &Stream, wrong_shards: &[WrongSha
         let Some((shard, right)) = draws.pick(&others).copied() else { continue };
         let Some((disk, uuid)) = disk_of(cluster, &shard) else { continue };
         if faults::rot(cluster, uuid, &shard) {
-            // A read detects the damage.
+            // A read detects the damage. The node's queue of lost shards may have room for only one.
             late::digest_of(cluster, disk, &shard).await;
+            whole_again(cluster, LIMIT).await;
             rotten.push((shard, right, wrong_shard.is_told));
         }
     }
-    whole_again(cluster, LIMIT).await;
     for (shard, right, is_told) in rotten {
         let Some((disk, _)) = disk_of(cluster, &shard) else { continue };
         let found = late::digest_of(cluster, disk, &shard).await;

@@ -45,5 +45,6 @@ pub use calm::{calm, leap};
 pub(crate) use damage::rot;
 pub(crate) use metas::voters;
 pub(crate) use moves::move_off;
+pub use restores::rescuer;
 pub use storm::storm;
 pub(crate) use victims::nodes;

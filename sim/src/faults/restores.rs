@@ -90,7 +90,7 @@ async fn try_to_back_up(cluster: &Cluster, draws: &Stream) -> Attempt<Bytes> {
     Ok(file.into())
 }
 
-/// Follows the steps of `docs/backup.md`. Without a file, `first` keeps its disk.
+/// Follows the steps of `docs/metadata-restore.md`. Without a file, `first` keeps its disk.
 pub(crate) async fn lose_and_restore(cluster: &Cluster, first: &Arc<MetaHost>, file: Option<Bytes>) {
     let metas = victims::metas(cluster);
     let host = first.process.host();
@@ -137,6 +137,18 @@ pub(crate) async fn lose_and_restore(cluster: &Cluster, first: &Arc<MetaHost>, f
         Some(_) => "the metadata were restored from a backup",
         None => "the metadata went on from the last server",
     });
+}
+
+/// Connects an operator whose certificate was issued after the last restore.
+///
+/// # Errors
+///
+/// When the cluster does not answer.
+pub async fn rescuer(cluster: &Cluster) -> Attempt<client::Cluster<simhost::SimEnv>> {
+    let host = cluster.world.add_host(&format!("rescuer@{:?}", cluster.world.now()), "operator/bob".parse()?);
+    let now_ms = cluster.metas().iter().map(|meta| meta.process.host().wall_ms()).fold(0, u64::max);
+    host.issue_certificate(Timestamp::from_millis(now_ms));
+    Ok(client::Cluster::connect(host.boot(), client::Options::new(cluster.meta_addresses())).await?)
 }
 
 /// The operator corrects the clock of the machine first, since the restore takes its epochs and the time for salvage from it.

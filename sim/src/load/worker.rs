@@ -166,7 +166,12 @@ impl Worker {
         error: &dyn std::error::Error,
     ) {
         use ErrorCode::{ClusterFull, NoLegalPlace, QuotaExceeded};
-        if ended.is_refused && matches!(ended.code, Some(ClusterFull | NoLegalPlace | QuotaExceeded)) {
+        // After an unanswered attempt, the library reports an unknown outcome, and only its text has the refusal.
+        let text = error.to_string();
+        let refusal = text.split_once("the next was refused").map_or("", |(_, refusal)| refusal);
+        let has =
+            |code: ErrorCode| ended.is_refused && ended.code == Some(code) || refusal.contains(code.name());
+        if [ClusterFull, NoLegalPlace, QuotaExceeded].into_iter().any(has) {
             self.cluster.findings.excuse(Excuse::NoRoom);
         } else if ended.is_refused || ended.is_unavailable {
             self.unanswered(begun, Need::Nothing, error);

@@ -1,4 +1,4 @@
-//! An operator makes a backup during the storm. After the audit, the metadata is lost, and operators follow docs/backup.md.
+//! An operator makes a backup during the storm. After the audit, the metadata is lost, and operators follow docs/metadata-restore.md.
 //!
 //! Slots have moved since the backup, and disks and servers were replaced. The disks have exactly the versions that were alive at
 //! the loss, so the salvage has to bring back each larger object, and the scrub has to complete each extent that can be decoded.
@@ -10,7 +10,6 @@ use std::time::Duration;
 use backup::salvage::{Event, Fate, MARK, Options, Salvage};
 use bytes::Bytes;
 use client::{Bucket, GetError, ObjectInfo};
-use env::KvRead;
 use futures_util::future::OptionFuture;
 use meta::state::db::tables;
 use proto::limits::INLINE_BYTES_MAX;
@@ -97,7 +96,7 @@ async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked<client::Cluste
             };
             operator.admin().set_task(message!(SetTask { id: task.id, state })).await?;
         }
-        Ok(operator.admin().begin_task(message!(BeginTask { kind: wire::TaskKind::Scrub })).await?)
+        Ok(())
     })
     .await?;
     persist(cluster, async || undo_drains(cluster, &operator).await).await?;
@@ -108,7 +107,10 @@ async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked<client::Cluste
     };
     let lost =
         Vec::from_iter(alive.values().filter(|info| is_later(info) && info.size > INLINE_BYTES_MAX as u64));
-    persist(cluster, async || salvage(cluster, &operator, &bucket, &lost, &before).await).await?;
+    let rescuer = persist(cluster, async || restores::rescuer(cluster).await).await?;
+    persist(cluster, async || salvage(cluster, &rescuer, &bucket, &lost, &before).await).await?;
+    let scrub = || message!(BeginTask { kind: wire::TaskKind::Scrub });
+    persist(cluster, async || Ok(operator.admin().begin_task(scrub()).await?)).await?;
     compare_salvaged(cluster, &originals)?;
     for info in
         alive.values().filter(|info| restored.get(&info.key).is_some_and(|it| it.version == info.version))
@@ -261,9 +263,7 @@ fn are_rebuilt(cluster: &Cluster, before: &Metadata) -> Checked {
     for extent in
         latest.committed().iter().filter(|it| it.group.disks().all(exists) && has_hints(it.row.bucket))
     {
-        let key = tables::extent_key(extent.group.id, extent.id);
-        let has = |state: &Metadata, table| state.rows.kv.get(table, &key).is_ok_and(|row| row.is_some());
-        if has(before, tables::RECODED) && !has(before, tables::EXTENTS) && !has(&latest, tables::RECODED) {
+        if before.is_released(extent.group.id, extent.id) && !latest.is_recoded(extent.group.id, extent.id) {
             ensure!(
                 latest.is_decodable(&disks, extent),
                 "extent {} of {:?} is not rebuilt",

@@ -369,8 +369,11 @@ impl Cluster {
     /// Adds an empty disk to a machine, with the free space of the plan.
     pub(crate) fn insert_disk(&self, host: &Host, path: &str, capacity_bytes: u64) {
         let device = host.insert_disk(path, capacity_bytes);
-        if let Some(node) = self.nodes().iter().find(|node| node.process.host().id() == host.id()) {
-            lock(&node.capacities).remove(path);
+        if let Some(node) = self.nodes().iter().find(|node| node.process.host().id() == host.id())
+            && lock(&node.capacities).remove(path).is_some()
+        {
+            // The running node would format the new disk for the lowered capacity of the old one.
+            node.stop();
         }
         if let Some(room) = self.plan.room.filter(|_| !self.faults.is_calm()) {
             device.set_occupied(capacity_bytes.saturating_sub(room.of(capacity_bytes)));

@@ -50,6 +50,10 @@ excuses! {
     SkippedLog = "skipped-log",
     /// A grace period has ended early in a cluster that purges when its disks are full.
     PurgedEarly = "purged-early",
+    /// No restore goes back to a time at which a task of level 3 was emptying a deleted bucket.
+    UndatedDeletion = "undated-deletion",
+    /// A lying server has removed the other voters, and operators do not recover the cluster.
+    VotersRemoved = "voters-removed",
     /// An attack or a vault has run alone, with only its own checkers.
     RanAlone = "ran-alone",
 }

@@ -145,6 +145,17 @@ impl Metadata {
         self.stripe_layout(extent).map_or(0, |layout| layout.stripes())
     }
 
+    /// Whether a recoding has given the extent a successor.
+    pub(crate) fn is_recoded(&self, group: GroupId, extent: ExtentId) -> bool {
+        matches!(self.rows.kv.get(tables::RECODED, &tables::extent_key(group, extent)), Ok(Some(_)))
+    }
+
+    /// Whether a recoding has released the shards of the extent.
+    pub(crate) fn is_released(&self, group: GroupId, extent: ExtentId) -> bool {
+        self.is_recoded(group, extent)
+            && matches!(self.rows.kv.get(tables::EXTENTS, &tables::extent_key(group, extent)), Ok(None))
+    }
+
     /// Returns true if these disks have enough shards of each stripe.
     pub fn is_decodable(&self, disks: &Disks, extent: &Committed) -> bool {
         let Some(profile) = self.machine.map().profiles().get(&extent.group.profile) else { return false };

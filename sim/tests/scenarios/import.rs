@@ -52,6 +52,31 @@ fn a_first_import_with_versions_survives_faults_and_raises_no_alarm() {
     }
 }
 
+/// At level 3, `apply` would give a version from the future an earlier time, and the next import would not know its own copy.
+#[test]
+fn a_leader_of_level_3_refuses_a_version_from_the_future() {
+    crate::scenario_at(
+        proto::Level::RECOVERY,
+        Duration::from_secs(60),
+        Plan::bench(5),
+        async |cluster, _| {
+            let operator = cluster.operator().await.unwrap();
+            let modified_ms = operator.now().as_millis() + 5_000;
+            let object = Some(wire::Object { key: "a".into(), modified_ms, ..Default::default() });
+            let row = Some(wire::CopyRow { object, ..Default::default() });
+            let import = wire::ImportVersions {
+                tenant: TENANT.into(),
+                bucket: sim::world::cluster::BUCKET.into(),
+                command_id: operator.command_id(),
+                added: vec![wire::Arrival { row, ..Default::default() }],
+                ..Default::default()
+            };
+            let refusal = operator.ask(import).await.unwrap_err().to_string();
+            assert!(refusal.contains("later than cluster time"), "{refusal}");
+        },
+    );
+}
+
 /// A node dies during the first piece, and the import during the second. The next import does not read the first piece again.
 #[test]
 fn a_large_encrypted_version_continues_behind_its_last_piece() {

@@ -179,10 +179,27 @@ fn scenario(plan: Plan, story: impl AsyncFnOnce(&Arc<Cluster>, &World)) {
 
 /// Like [`scenario`], for a story of up to this much virtual time.
 fn scenario_within(limit: Duration, plan: Plan, story: impl AsyncFnOnce(&Arc<Cluster>, &World)) {
+    scenario_at(proto::Level::NEWEST, limit, plan, story);
+}
+
+/// Like [`scenario_within`], with metadata servers that know only this level.
+fn scenario_at(
+    level: proto::Level,
+    limit: Duration,
+    plan: Plan,
+    story: impl AsyncFnOnce(&Arc<Cluster>, &World),
+) {
     let world = World::new(WorldOptions { schedule: plan.schedule, ..WorldOptions::new(plan.seed) });
     let cluster = Cluster::build(&world, plan);
     tap::install(&cluster);
     let ended = world.run(limit, async {
+        if level < proto::Level::NEWEST {
+            for meta in cluster.metas() {
+                meta.process.install(level);
+                meta.process.kill(Death::Process, Duration::ZERO);
+            }
+            world.sleep(Duration::from_secs(2)).await;
+        }
         cluster.found().await.expect("a cluster without faults");
         story(&cluster, &world).await;
     });

@@ -8,7 +8,7 @@ use codec::block_checksums;
 use env::Expect;
 use env::rpc::{Caller, Leader, Target};
 use futures_util::future::{join, select};
-use proof::{Fault, Options, OwnerKind, Prover, Report, Tolerated, Verdict};
+use proof::{Fault, Options, OwnerKind, Progress, Prover, Report, Tolerated, Verdict};
 use proto::{CommandId, ExtentId, Identity, NodeId, Request, TenantTag, Timestamp, wire};
 use sim::world::cluster::{BUCKET, Cluster, TENANT};
 use sim::world::plan::Plan;
@@ -80,6 +80,37 @@ async fn put_faulty(cluster: &Cluster, env: &SimEnv, key: &'static str, faulty_s
         ..Default::default()
     };
     leader.ask(commit, 10 * SECOND).await.unwrap();
+}
+
+/// A proof that continues from any checkpoint has the same result, and skips the groups that have passed.
+#[test]
+fn a_proof_continues_from_its_checkpoints() {
+    scenario(Plan::bench(5), async |cluster, world| {
+        Calls::watch(world);
+        world.sleep(30 * SECOND).await;
+        let env = auditor(cluster);
+        for number in 0..10 {
+            put(cluster, &number.to_string(), 2).await;
+        }
+        put_faulty(cluster, &env, "parity", 5, Some(1)).await;
+        let checkpoints = env::Lock::new(Vec::new());
+        let save = |progress: Progress<'_>| {
+            if let Progress::Passed(passed) = progress {
+                checkpoints.lock().push(passed.clone());
+            }
+        };
+        let prove = async |checkpoint| {
+            let options = Options { checkpoint, ..Options::default() };
+            let signed = Prover::new(env.clone(), cluster.meta_addresses(), options).run(&save).await;
+            (Report { ended_ms: 0, ..signed.unwrap().report }, std::mem::take(&mut *checkpoints.lock()))
+        };
+        let (whole, all) = prove(None).await;
+        assert!(whole.findings.len() == 1 && all.last().unwrap().counts.extents > 0);
+        for at in [0, all.len() / 2, all.len() - 1] {
+            let (report, later) = prove(Some(all[at].clone())).await;
+            assert_eq!((&report, later.len()), (&whole, all.len() - 1 - at));
+        }
+    });
 }
 
 /// A lost shard is found without a sample, and is then repaired. Wrong content is found by reading.

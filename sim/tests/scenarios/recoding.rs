@@ -3,9 +3,12 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use backup::salvage::{Event, Fate, Options, Salvage};
+use backup::salvage::{Fate, Options};
 use bytes::Bytes;
 use client::{Admin, Bucket};
+use env::{KvRead, Order};
+use meta::state::db::tables;
+use proto::prost::Message;
 use proto::wire::change_request::Change;
 use proto::wire::request::Call;
 use proto::{ErrorCode, wire};
@@ -132,17 +135,41 @@ fn a_profile_is_emptied_and_removed() {
     });
 }
 
-/// Runs a salvage, and returns its results.
-async fn fates(operator: &client::Cluster<SimEnv>, is_dry: bool) -> Vec<Fate> {
-    let mut fates = Vec::new();
-    let note = |event| {
-        if let Event::Version(found) = event {
-            fates.push(found.fate);
+/// The new extents of deleted objects are dropped only after their lease, and the old ones only with each voter.
+#[test]
+fn a_drain_waits_for_no_drop_of_a_recoding() {
+    let mut plan = plan(64 << 20);
+    plan.racks[0][0].disks.push(64 << 20);
+    scenario(plan, async |cluster, world| {
+        let bucket = fill(cluster, STRIPE..STRIPE + 12).await;
+        let admin = begin(cluster).await;
+        waits(cluster, "has made a backup", false).await;
+        super::leader_and_followers(cluster).1[0].process.kill(Death::Process, 600 * SECOND);
+        for size in STRIPE..STRIPE + 6 {
+            bucket.delete(&size.to_string().parse().unwrap(), Default::default()).await.unwrap();
         }
-    };
-    let options = Options { is_dry, ..Options::default() };
-    Salvage::new(operator.clone(), options).await.unwrap().run(note).await.unwrap();
-    fates
+        world.sleep(5 * SECOND).await;
+        waits(cluster, "has to confirm", true).await;
+        let disks = small::metadata(cluster).machine.map().disks().clone();
+        let disk = disks.iter().find(|(_, disk)| disk.node == cluster.nodes()[0].id).unwrap().0.0;
+        let drain = wire::BeginTask { kind: wire::TaskKind::DrainDisk.into(), disk, ..Default::default() };
+        admin.begin_task(drain).await.unwrap();
+        world.sleep(90 * SECOND).await;
+        let rows = small::metadata(cluster).rows.kv.scan(
+            tables::GARBAGE,
+            &tables::whole_table(),
+            Order::Ascending,
+            100,
+        );
+        let mut drops =
+            rows.unwrap().into_iter().flat_map(|(_, row)| wire::GarbageRow::decode(row).unwrap().slots);
+        assert!(drops.any(|slot| slot.disk == disk));
+        assert_eq!(admin.tasks().await.unwrap().tasks[1].state(), wire::TaskState::Done);
+    });
+}
+
+async fn fates(operator: &client::Cluster<SimEnv>, is_dry: bool) -> Vec<Fate> {
+    restores::fates(operator.clone(), Options { is_dry, ..Options::default() }).await.unwrap()
 }
 
 /// The restored backup names extents that were released since: those of the clients, or those of an earlier recoding. A salvage
@@ -187,19 +214,15 @@ fn an_older_copy_of_a_backup_is_restored() {
             world.sleep(60 * SECOND).await;
             let expected = [Fate::Rebuilt, Fate::Rebuilt, Fate::Rebuilt, Fate::TakenBack { replaces: false }];
             assert_eq!(fates(&operator, true).await, expected);
-            assert_eq!(fates(&operator, false).await, expected);
+            let refused = fates(&operator, false).await;
+            let is_refused =
+                |fate: &Fate| matches!(fate, Fate::Failed(text) if text.contains("certificate is older"));
+            assert!(refused[..3].iter().all(is_refused) && refused[3] == expected[3], "{refused:?}");
+            let operator = sim::faults::rescuer(cluster).await.unwrap();
+            assert_eq!(fates(&operator, false).await[..3], expected[..3]);
             assert_eq!(fates(&operator, false).await, [Fate::AlreadyBack]);
-            let bucket = small::bucket(cluster).await;
             for _ in 0..2 {
-                for size in sizes {
-                    let mut stream =
-                        bucket.get(&size.to_string().parse().unwrap(), Default::default()).await.unwrap();
-                    let mut read = Vec::new();
-                    while let Some(piece) = stream.next().await.unwrap() {
-                        read.extend_from_slice(&piece);
-                    }
-                    assert!(read == content(size), "{size}");
-                }
+                restores::compare(cluster, sizes.map(|size| (size.to_string(), content(size))).into()).await;
                 restart_nodes().await;
             }
             assert!(
@@ -279,26 +302,30 @@ impl Tap for FaultyWriter {
     }
 }
 
-/// The disks have a rejected attempt beside the right one. A salvage cannot tell them apart, so it writes neither.
+/// The disks have a rejected attempt beside the right one. A salvage cannot tell them apart, so it writes neither, whether the
+/// backup has the object or not.
 #[test]
 fn a_salvage_takes_no_rejected_attempt() {
-    scenario(plan(64 << 20), async |cluster, world| {
-        fill(cluster, [6 << 16]).await;
-        let (_, file) = restores::back_up(cluster, None).await;
-        let writer = Arc::new(FaultyWriter(true.into()));
-        world.network().set_tap(Some(writer.clone()));
-        begin(cluster).await;
-        waits(cluster, "does not have the content", true).await;
-        *writer.0.lock().unwrap() = false;
-        waits(cluster, "running puts", true).await;
-        world.sleep(5 * SECOND).await;
-        cluster.metas().iter().for_each(|meta| restores::lose_disk(meta));
-        restores::restore(cluster, &cluster.metas()[0], &[file]).await;
-        world.sleep(30 * SECOND).await;
-        let fates = fates(&cluster.operator().await.unwrap(), false).await;
-        assert!(matches!(&fates[..], [Fate::Failed(text)] if text.contains("differ")), "{fates:?}");
-        assert_eq!(old_shards(cluster), 0);
-    });
+    for is_in_backup in [true, false] {
+        scenario(plan(64 << 20), async |cluster, world| {
+            fill(cluster, is_in_backup.then_some(6 << 16)).await;
+            let (_, file) = restores::back_up(cluster, None).await;
+            fill(cluster, (!is_in_backup).then_some(6 << 16)).await;
+            let writer = Arc::new(FaultyWriter(true.into()));
+            world.network().set_tap(Some(writer.clone()));
+            begin(cluster).await;
+            waits(cluster, "does not have the content", true).await;
+            *writer.0.lock().unwrap() = false;
+            waits(cluster, "running puts", true).await;
+            world.sleep(5 * SECOND).await;
+            cluster.metas().iter().for_each(|meta| restores::lose_disk(meta));
+            restores::restore(cluster, &cluster.metas()[0], &[file]).await;
+            world.sleep(30 * SECOND).await;
+            let fates = fates(&sim::faults::rescuer(cluster).await.unwrap(), false).await;
+            assert!(matches!(&fates[..], [Fate::Failed(text)] if text.contains("differ")), "{fates:?}");
+            assert_eq!(old_shards(cluster), 0);
+        });
+    }
 }
 
 /// New shards with valid checksums, digests and parity, but with the bytes of another stripe, replace nothing.

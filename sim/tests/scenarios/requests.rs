@@ -211,3 +211,25 @@ fn false_complaints_cause_few_probes() {
         assert!((1..=allowed).contains(&(probes as u128)) && allowed < 50, "{probes} of {allowed} probes");
     });
 }
+
+/// A version is looked up under its number, and then as the null version. Both lookups share the time limit.
+#[test]
+fn a_timeout_names_the_whole_limit() {
+    scenario(plan(3), async |cluster, world| {
+        let (calls, host) = (Calls::watch(world), world.add_host("reader", "operator/bob".parse().unwrap()));
+        let mut options = client::Options::new(cluster.meta_addresses());
+        options.timeout = SECOND;
+        let client = client::Cluster::connect(host.boot(), options).await.unwrap();
+        let bucket = client.tenant(TENANT.parse().unwrap()).bucket(BUCKET.parse().unwrap());
+        let pause = async {
+            while calls.times("get-object", host.id()).len() < 2 {
+                world.sleep(SECOND / 100_000).await;
+            }
+            cluster.metas()[0].process.host().pause();
+        };
+        let key = "a".parse().unwrap();
+        let (found, ()) = tokio::join!(bucket.describe_exact(&key, Some(proto::Version(7))), pause);
+        let error = format!("{:?}", found.unwrap_err());
+        assert!(error.contains("after: 1s"), "{error}");
+    });
+}

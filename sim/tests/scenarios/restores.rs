@@ -152,7 +152,7 @@ async fn check(cluster: &Arc<Cluster>, restored: &MetaHost, mut objects: Objects
     assert_eq!(meta::state::invariants::verify::verify(&latest.machine, &latest.rows.kv).unwrap(), [""; 0]);
 }
 
-async fn compare(cluster: &Cluster, objects: Objects) {
+pub(super) async fn compare(cluster: &Cluster, objects: Objects) {
     let bucket = bucket(cluster).await;
     for (name, bytes) in objects {
         let (mut stream, mut read) =
@@ -164,6 +164,21 @@ async fn compare(cluster: &Cluster, objects: Objects) {
     }
 }
 
+/// Runs a salvage, and returns its results.
+pub(super) async fn fates(
+    operator: client::Cluster<simhost::SimEnv>,
+    options: Options,
+) -> Result<Vec<Fate>, backup::Error> {
+    let mut fates = Vec::new();
+    let note = |event| {
+        if let Event::Version(found) = event {
+            fates.push(found.fate);
+        }
+    };
+    Salvage::new(operator, options).await?.run(note).await?;
+    Ok(fates)
+}
+
 /// The running cluster takes back each lost object that has shards, and each only once. The first attempts are interrupted, each
 /// a little later, and a machine loses its power during each of them.
 async fn salvage(cluster: &Cluster, mut lost: Objects) {
@@ -171,14 +186,9 @@ async fn salvage(cluster: &Cluster, mut lost: Objects) {
     let deleted = metadata(cluster).machine.totals().deleted_versions;
     let run = async || {
         // The disks are listed several times.
-        let (options, mut fates) = (Options { memory_shards_max: 100, ..Options::default() }, Vec::new());
-        let note = |event| {
-            if let Event::Version(found) = event {
-                fates.push(found.fate);
-            }
-        };
-        Salvage::new(cluster.operator().await.ok()?, options).await.ok()?.run(note).await.ok()?;
-        Some(fates)
+        fates(cluster.operator().await.ok()?, Options { memory_shards_max: 100, ..Options::default() })
+            .await
+            .ok()
     };
     for length_ms in [10, 30, 100, 300, 1_000, 10_000] {
         let strike = async {

@@ -5,6 +5,7 @@ use proto::wire::{self, TaskKind, TaskState};
 use sim::world::cluster::Cluster;
 use simhost::disk::DiskFaults;
 
+use crate::calls::Calls;
 use crate::scenario;
 use crate::small::*;
 
@@ -48,6 +49,29 @@ fn a_scrub_reports_all_damage() {
         until(cluster, || !is_running(cluster)).await;
         world.sleep(5 * SECOND).await;
         assert!(shards.iter().all(|shard| has(cluster, *shard)));
+    });
+}
+
+/// A node crashes before its report of the damage has arrived. Its scrub finds the damage again.
+#[test]
+fn a_crash_makes_no_scrub_forget_damage() {
+    scenario(plan(3), async |cluster, world| {
+        let calls = Calls::watch(world);
+        world.sleep(30 * SECOND).await;
+        put(cluster, "a", 1).await;
+        let shard = first_shard(&extent(cluster));
+        let node = node_of(cluster, shard.1);
+        let host = node.process.host().id();
+        damage(cluster, shard);
+        calls.break_only(Some(("report-work", host)));
+        begin(cluster).await;
+        world.sleep(30 * SECOND).await;
+        assert!(!calls.times("report-work", host).is_empty() && !has(cluster, shard));
+        node.process.kill(simhost::Death::Process, SECOND);
+        calls.break_only(None);
+        until(cluster, || !is_running(cluster)).await;
+        world.sleep(5 * SECOND).await;
+        assert!(has(cluster, shard));
     });
 }
 

@@ -1,4 +1,4 @@
-//! The seeks that each kind of work costs on hard disks. With `--nocapture`, these tests print the figures of docs/sizing.md.
+//! The seeks that each kind of work costs on hard disks. With `--nocapture`, these tests print the figures of docs/sizing-disks.md.
 
 use bytes::Bytes;
 use client::{GetOptions, PutOptions};

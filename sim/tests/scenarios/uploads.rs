@@ -8,12 +8,11 @@ use client::{Bucket, GetOptions, Precondition};
 use env::{Env, Spawn};
 use futures_util::future::join3;
 use proto::{CommandId, Level, ObjectKey, wire};
-use sim::checkers::tap;
 use sim::world::cluster::{BUCKET, Cluster, TENANT};
 use sim::world::oracle;
 use sim::world::plan::Plan;
 use simhost::kv::KvFaults;
-use simhost::{Death, Host, SimEnv, World, WorldOptions};
+use simhost::{Death, Host, SimEnv};
 
 const UPLOADS: u32 = 100;
 
@@ -30,34 +29,24 @@ fn an_object_has_the_salts_of_its_parts() {
 }
 
 fn race(level: Level) {
-    let plan = Plan::bench(5);
-    let world = World::new(WorldOptions { schedule: plan.schedule, ..WorldOptions::new(plan.seed) });
-    let cluster = Cluster::build(&world, plan);
-    tap::install(&cluster);
-    let ended = world.run(Duration::from_secs(900), async {
+    crate::scenario_at(level, Duration::from_secs(900), Plan::bench(5), async |cluster, world| {
         for meta in cluster.metas() {
             // With slow flushes, a read can be confirmed while an earlier entry still waits for its commit.
             meta.process
                 .host()
                 .kvs()
                 .configure(KvFaults { flush_us: (10_000, 30_000), ..KvFaults::default() });
-            meta.process.install(level);
-            meta.process.kill(Death::Process, Duration::ZERO);
         }
-        world.sleep(Duration::from_secs(2)).await;
-        cluster.found().await.expect("a cluster without faults");
-        assert_eq!(oracle::latest(&cluster).expect("a state").machine.level(), level);
+        assert_eq!(oracle::latest(cluster).expect("a state").machine.level(), level);
         let tenant = cluster.operator().await.expect("a connection").tenant(TENANT.parse().expect("a name"));
         let bucket = tenant.bucket(BUCKET.parse().expect("a name"));
         let sender = world.add_host("sender", format!("tenant/{TENANT}").parse().expect("a name"));
         let mut corrected = 0;
         for number in 0..UPLOADS {
-            corrected += u32::from(upload(&cluster, &sender, &bucket, number).await == 2);
+            corrected += u32::from(upload(cluster, &sender, &bucket, number).await == 2);
         }
         assert!((1..UPLOADS).contains(&corrected), "the second copy came first in {corrected} uploads");
     });
-    world.end_of_days();
-    assert!(ended.is_ok(), "{ended:?}");
 }
 
 /// Sends a part with the salt 1. Then it sends the part with the salt 2, and at about the same time a completion that names the

@@ -135,8 +135,12 @@ pub(super) fn decide(
             None if latest.changed_ms >= restored_ms || is_older(put, latest.changed_ms) => true,
             // The object's own put may have abandoned this extent, and continued in another group.
             None => {
-                put.granted().as_millis() <= latest.changed_ms
-                    && (candidate.has_end != Ok(true) || candidate.bytes == latest.bytes)
+                let may_be_own = match candidate.has_end {
+                    Ok(true) => candidate.bytes == latest.bytes,
+                    Ok(false) if replaces => candidate.bytes <= latest.bytes,
+                    _ => true,
+                };
+                put.granted().as_millis() <= latest.changed_ms && may_be_own
             }
         };
         match &candidate.has_end {
@@ -210,6 +214,15 @@ mod tests {
             (Latest { version: None, ..written(u64::MAX) }, &usual, [Superseded, Superseded]),
         ] {
             assert_eq!(fates(&puts, &latest, options), expected, "{latest:?}");
+        }
+    }
+
+    /// While cluster time stands still, a later put has the time of the object. If it is longer, it is no piece of that object.
+    #[test]
+    fn a_longer_put_of_the_same_time_is_needed() {
+        for (bytes, fate) in [(FULL - 1, OpenEnd), (FULL, Superseded), (FULL + 1, Superseded)] {
+            let latest = Latest { bytes, ..written(10_000) };
+            assert_eq!(fates(&[hint("a", 10_000)], &latest, &Options::default()), [fate]);
         }
     }
 

@@ -70,22 +70,38 @@ impl Inventory {
         self.stripes.entry(stripe).or_default().push(shard);
     }
 
-    /// Removes the recoded stripes. Returns them by the extent that the client has written, each time with one of their hints.
+    /// Removes the recoded stripes. Returns them by the extent that the client has written, with the hint on which the most shards of
+    /// one stripe agree.
     pub(super) fn take_recoded(&mut self) -> BTreeMap<(GroupId, ExtentId), (Arc<ObjectHint>, Stripes)> {
+        let stripes = self.stripes.extract_if(.., |stripe, _| stripe.extent.is_of_recoding());
+        let mut stripes = Vec::from_iter(stripes.filter_map(|(stripe, shards)| {
+            let votes = |hint| shards.iter().filter(|shard| shard.hint == Some(hint)).count();
+            let common =
+                shards.iter().filter_map(|shard| shard.hint).map(|hint| (votes(hint), hint)).max()?;
+            Some((common, stripe, shards))
+        }));
+        stripes.sort_by_key(|((votes, _), ..)| std::cmp::Reverse(*votes));
         let mut recoded = BTreeMap::new();
-        self.stripes.retain(|stripe, shards| {
-            let mut hints = shards.iter().filter_map(|shard| self.hints.get(shard.hint?)?.as_ref().ok());
-            if stripe.extent.is_of_recoding()
-                && let Some(hint) = hints.next()
+        for ((_, hint), stripe, shards) in stripes {
+            if let Ok(hint) = &self.hints[hint]
                 && let Some(origin) = &hint.origin
                 && let Ok(id) = ExtentId::from_wire(&origin.extent)
             {
                 let entry = recoded.entry((GroupId(origin.group), id));
-                entry.or_insert_with(|| (hint.clone(), Stripes::new())).1.insert(*stripe, shards.clone());
+                entry.or_insert_with(|| (hint.clone(), Stripes::new())).1.insert(stripe, shards);
             }
-            !stripe.extent.is_of_recoding()
-        });
+        }
         recoded
+    }
+
+    /// The stripes of one extent.
+    pub(super) fn stripes_of(
+        &self,
+        group: GroupId,
+        extent: ExtentId,
+    ) -> impl Iterator<Item = (&StripeName, &Vec<Shard>)> {
+        let first = StripeName { group, extent, stripe: StripeIndex(0), tag: TenantTag(0) };
+        self.stripes.range(first..).take_while(move |(stripe, _)| stripe.extent == extent)
     }
 
     fn number(&mut self, tag: TenantTag, hint: Bytes) -> usize {

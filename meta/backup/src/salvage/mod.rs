@@ -26,7 +26,6 @@ use std::ops::RangeInclusive;
 use client::{Bucket, Cluster, Precondition};
 use env::Env;
 use futures_util::{StreamExt, stream};
-use proto::limits::ORPHANS_KEPT_MS;
 use proto::{CommandId, DiskId, ErrorCode, ExtentId, ObjectKey, Timestamp, wire};
 use s3::{KeyError, KeyRing, Keychain};
 
@@ -180,7 +179,7 @@ impl<E: Env> Salvage<E> {
     pub async fn new(cluster: Cluster<E>, options: Options) -> Result<Self, Error> {
         let restoration = cluster.admin().status().await?.upkeep.and_then(|upkeep| upkeep.restoration);
         let restoration = restoration.ok_or_else(|| {
-            invalid("the metadata of this cluster was never restored, so it lacks no object; for deleted objects use `clusterctl undelete`")
+            invalid("the metadata of this cluster was never restored, so it lacks no object; for deleted objects use `clusterctl object undelete`")
         })?;
         let tenants = cluster.admin().tenants().await?.into_iter();
         let created_ms = tenants.map(|tenant| (tenant.name, tenant.created_ms)).collect();
@@ -193,14 +192,11 @@ impl<E: Env> Salvage<E> {
         self.restoration
     }
 
-    fn restored_ms(&self) -> u64 {
-        self.restoration.orphans_kept_until_ms.saturating_sub(ORPHANS_KEPT_MS)
-    }
-
     /// The times at which the write leases of the lost puts have begun.
     fn lost_leases_ms(&self) -> RangeInclusive<u64> {
         let before_ms = self.options.before.map_or(u64::MAX, |before| before.as_millis().saturating_sub(1));
-        self.restoration.state_ms.saturating_sub(proto::limits::GRANT_MS)..=self.restored_ms().min(before_ms)
+        self.restoration.state_ms.saturating_sub(proto::limits::GRANT_MS)
+            ..=self.restoration.restored_ms().min(before_ms)
     }
 
     /// Takes the objects back. If the future is dropped, some are back, and the others are unchanged.
@@ -213,7 +209,7 @@ impl<E: Env> Salvage<E> {
         let list = wire::ListOrphans {
             since_ms,
             until_ms,
-            recoded_until_ms: self.restored_ms(),
+            recoded_until_ms: self.restoration.restored_ms(),
             ..Default::default()
         };
         let (mut summary, mut from) = (Summary::default(), None);
@@ -279,7 +275,7 @@ impl<E: Env> Salvage<E> {
                     .collect());
             }
         };
-        let fates = decide(&candidates, &latest, self.restored_ms(), &self.options);
+        let fates = decide(&candidates, &latest, self.restoration.restored_ms(), &self.options);
         let (mut expected, mut all) = (latest.version, Vec::new());
         for (candidate, mut fate) in candidates.iter().zip(fates) {
             let mut keys = None;
@@ -355,7 +351,7 @@ impl<E: Env> Salvage<E> {
             candidates.push(Candidate::new(version, stored));
         }
         let mut latest = self.latest(bucket, key).await?;
-        if latest.keeps_versions && latest.changed_ms >= self.restored_ms() {
+        if latest.keeps_versions && latest.changed_ms >= self.restoration.restored_ms() {
             let list =
                 wire::ListVersions { prefix: key.as_bytes().clone(), limit: MARKS_MAX, ..Default::default() };
             let versions = bucket.versions(list).await?.versions.into_iter().filter(|it| it.info.key == *key);

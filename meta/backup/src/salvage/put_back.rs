@@ -155,7 +155,12 @@ impl<D: Disks> Source for StripeSource<'_, D> {
         if self.ready.is_empty()
             && let Some(stripe) = self.waiting.next()
         {
-            self.ready = read::part(self.disks, &self.codecs, stripe).await.map_err(SourceError::new)?.into();
+            let pieces = if stripe.is_recoded() {
+                read::verified(self.disks, &self.codecs, stripe).await
+            } else {
+                read::part(self.disks, &self.codecs, stripe).await
+            };
+            self.ready = pieces.map_err(SourceError::new)?.into();
         }
         self.ready.read(max).await
     }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use codec::{Codec, Geometry, SlotMask};
+use codec::{Codec, ExtentLayout, Geometry, SlotMask};
 use env::{AlignedBuf, Env};
 use futures_util::future::join_all;
 use proto::text::with_causes;
@@ -16,14 +16,14 @@ use proto::{
 
 use super::inventory::Inventory;
 use super::plan::{ObjectName, Part};
-use super::recoded::{RecodedBytes, whole_stripes};
+use super::recoded::{RecodedBytes, compare, reach, whole_stripes};
 use super::{Fate, Found, Salvage};
 use crate::{Error, invalid};
 
 /// An extent that the metadata names.
 struct Target {
     id: ExtentId,
-    length: u64,
+    layout: ExtentLayout,
     placement: wire::Placement,
     codec: Codec,
     /// The hint for its shards.
@@ -53,39 +53,44 @@ impl Target {
 }
 
 impl<E: Env> Salvage<E> {
-    /// Uses the recoded stripes of one key, and returns a result for each put that has needed them. Only those stay in the inventory
-    /// that stand for the shards of a lost put.
+    /// Rebuilds the released extents of one key, and returns a result for each of their puts.
+    ///
+    /// Afterwards, the inventory has recoded stripes only for lost puts that lack their own shards.
     pub(super) async fn rebuild_recoded(&self, inventory: &mut Inventory) -> Result<Vec<Found>, Error> {
         let mut puts = BTreeMap::new();
         for ((group, origin), (hint, stripes)) in inventory.take_recoded() {
-            let current = self.cluster.admin().trace_extent(group, origin).await?;
-            if current.is_empty() {
-                if self.lost_leases_ms().contains(&origin.granted().as_millis()) {
-                    inventory.stripes.extend(stripes);
+            let mut note = |bytes, failure: Option<String>| {
+                let name = ObjectName::of(&hint);
+                let first = Found { name, put: hint.put, has_identity: true, bytes: 0, fate: Fate::Rebuilt };
+                let found = puts.entry(hint.put).or_insert(first);
+                found.bytes += bytes;
+                if let Some(failure) = failure {
+                    found.fate = Fate::Failed(failure);
                 }
-                continue;
-            }
-            let parts = whole_stripes(inventory, stripes);
+            };
+            let current = self.cluster.admin().trace_extent(group, origin).await?;
+            let parts = whole_stripes(inventory, &stripes);
             let mut extent_offset = hint.origin.as_ref().map_or(0, |origin| origin.offset);
+            if current.is_empty() && self.lost_leases_ms().contains(&origin.granted().as_millis()) {
+                let own = whole_stripes(inventory, inventory.stripes_of(group, origin));
+                let end = parts.iter().map(Part::end).max().unwrap_or(extent_offset);
+                if own.is_empty() || reach(&own, extent_offset) < end {
+                    match compare(&self.disks, if self.options.is_dry { &[] } else { &parts }).await {
+                        Ok(()) => inventory.stripes.extend(stripes),
+                        Err(failure) => note(end.saturating_sub(extent_offset), Some(failure)),
+                    }
+                }
+            }
             for extent in current {
                 let hint = ObjectHint { extent_offset, ..(*hint).clone() };
                 extent_offset = extent_offset.saturating_add(extent.length);
-                let rebuilt = self.rebuild(&extent, &hint, &parts).await;
-                if matches!(rebuilt, Ok(false)) {
-                    continue;
-                }
-                let first = || Found {
-                    name: ObjectName::of(&hint),
-                    put: hint.put,
-                    has_identity: true,
-                    bytes: 0,
-                    fate: Fate::Rebuilt,
-                };
-                let found = puts.entry(hint.put).or_insert_with(first);
-                found.bytes += extent.length;
-                if let Err(error) = rebuilt {
-                    found.fate =
-                        Fate::Failed(format!("the rebuild of its old shards: {}", with_causes(&error)));
+                match self.rebuild(&extent, &hint, &parts).await {
+                    Ok(false) => {}
+                    Ok(true) => note(extent.length, None),
+                    Err(error) => note(
+                        extent.length,
+                        Some(format!("the rebuild of its old shards: {}", with_causes(&error))),
+                    ),
                 }
             }
         }
@@ -100,12 +105,14 @@ impl<E: Env> Salvage<E> {
         parts: &[Part],
     ) -> Result<bool, Error> {
         let range = hint.extent_offset..hint.extent_offset.saturating_add(extent.length);
-        let parts = Vec::from_iter(parts.iter().filter(|part| range.contains(&part.in_put)));
+        let before = |offset| parts.partition_point(|part| part.in_put < offset);
+        let parts = &parts[before(range.start)..before(range.end)];
         let id = ExtentId::from_wire(&extent.id).map_err(client::Error::from)?;
         let placement = self.cluster.admin().placement(GroupId(extent.group)).await?;
         let codec = Codec::new(Geometry::of_placement(&placement).map_err(client::Error::from)?);
         let hint = ObjectHint { origin: hint.origin.clone().filter(|_| id.is_of_recoding()), ..hint.clone() };
-        let target = Target { id, length: extent.length, placement, codec, hint };
+        let layout = codec.geometry().extent(extent.length).map_err(client::Error::from)?;
+        let target = Target { id, layout, placement, codec, hint };
         let present = self.present_slots(&target).await;
         if present.iter().all(|slots| target.is_decodable(*slots)) {
             return Ok(false);
@@ -113,14 +120,11 @@ impl<E: Env> Salvage<E> {
         if !target.is_decodable(target.slots()) {
             return Err(invalid(format!("too many disks of group {} are down", extent.group)));
         }
-        let follow = |end: u64, part: &&Part| {
-            if part.in_put <= end { end.max(part.in_put + u64::from(part.bytes)) } else { end }
-        };
-        if parts.iter().fold(range.start, follow) < range.end {
+        if reach(parts, range.start) < range.end {
             return Err(invalid(format!("too few recoded shards of extent {id} were found")));
         }
         if !self.options.is_dry {
-            self.write_extent(&target, &parts, present).await?;
+            self.write_extent(&target, parts, present).await?;
         }
         Ok(true)
     }
@@ -128,8 +132,7 @@ impl<E: Env> Salvage<E> {
     /// The slots that have a shard, for each stripe. A disk that does not answer has none.
     async fn present_slots(&self, target: &Target) -> Vec<SlotMask> {
         let admin = &self.cluster.admin();
-        let stripes = target.length.div_ceil(target.codec.geometry().stripe_bytes() as u64);
-        let stripes = u32::try_from(stripes).unwrap_or(u32::MAX);
+        let stripes = target.layout.stripes();
         let lists = Vec::from_iter(target.places().map(|(slot, place)| async move {
             let mut after =
                 ShardName { extent: ExtentId(target.id.0.saturating_sub(1)), ..target.shard(u32::MAX, slot) };
@@ -164,54 +167,59 @@ impl<E: Env> Salvage<E> {
     async fn write_extent(
         &self,
         target: &Target,
-        parts: &[&Part],
+        parts: &[Part],
         present: Vec<SlotMask>,
     ) -> Result<(), Error> {
-        let admin = self.cluster.admin();
-        let stripe_bytes = target.codec.geometry().stripe_bytes() as u64;
         let mut source = RecodedBytes::new(parts, target.hint.extent_offset);
         let mut result = Ok(());
         let mut working = target.slots();
         for (index, present) in (0..).zip(present) {
-            let length = stripe_bytes.min(target.length - u64::from(index) * stripe_bytes);
-            let bytes = source.take(&self.disks, length).await.map_err(invalid)?;
+            let length = target.layout.stripe_bytes(StripeIndex(index)).unwrap_or_default();
+            let bytes = source.take(&self.disks, length as u64).await.map_err(invalid)?;
             let stripe = target.codec.recode(bytes, Some(&target.hint), AlignedBuf::uncleared);
             let stripe = stripe.map_err(|error| invalid(error.to_string()))?;
             // A node that still has its shard compares the bytes, so these nodes come first.
             let absent = working.difference(present);
             for slots in [working.difference(absent), absent] {
-                let writes = Vec::from_iter(target.places().filter(|(slot, _)| slots.contains(*slot)).map(
-                    |(slot, place)| {
-                        let write = wire::WriteShard {
-                            shard: Some(target.shard(index, slot).into()),
-                            disk: place.disk,
-                            epoch: target.placement.epoch,
-                            tenant_tag: TenantTag::of(&target.hint.tenant).0,
-                            block_crc32c: stripe.checksums[usize::from(slot.0)].clone(),
-                            hint: stripe.hint.clone(),
-                            is_salvage: true,
-                            ..Default::default()
-                        };
-                        admin.write_shard(
-                            &place.address,
-                            NodeId(place.node),
-                            write,
-                            stripe.shards[usize::from(slot.0)].clone(),
-                        )
-                    },
-                ));
-                for (written, slot) in join_all(writes).await.into_iter().zip(slots.iter()) {
-                    let Err(error) = written else { continue };
+                for (slot, error) in self.write_shards(target, index, &stripe, slots).await {
                     working.remove(slot);
                     if error.code() == Some(ErrorCode::ShardConflict) || !target.is_decodable(working) {
                         return Err(error.into());
                     }
                     result = Err(invalid(format!(
-                        "it can be read, but only a scrub completes slot {slot}: {error}"
+                        "the object is readable, but a scrub has to repair slot {slot}: {error}"
                     )));
                 }
             }
         }
         result
+    }
+
+    /// Writes some shards of a stripe, and returns the failures.
+    async fn write_shards(
+        &self,
+        target: &Target,
+        index: u32,
+        stripe: &codec::RecodedStripe,
+        slots: SlotMask,
+    ) -> Vec<(SlotIndex, client::Error)> {
+        let admin = self.cluster.admin();
+        let mut writes = Vec::new();
+        for (slot, place) in target.places().filter(|(slot, _)| slots.contains(*slot)) {
+            let write = wire::WriteShard {
+                shard: Some(target.shard(index, slot).into()),
+                disk: place.disk,
+                epoch: target.placement.epoch,
+                tenant_tag: TenantTag::of(&target.hint.tenant).0,
+                block_crc32c: stripe.checksums[usize::from(slot.0)].clone(),
+                hint: stripe.hint.clone(),
+                is_salvage: true,
+                ..Default::default()
+            };
+            let bytes = stripe.shards[usize::from(slot.0)].clone();
+            writes.push(admin.write_shard(&place.address, NodeId(place.node), write, bytes));
+        }
+        let results = join_all(writes).await;
+        slots.iter().zip(results).filter_map(|(slot, written)| Some((slot, written.err()?))).collect()
     }
 }

@@ -1,8 +1,8 @@
 //! Tests of snapshots: making, sending, receiving, installing and finding them again.
 
 use env::rpc::Local;
-use env::{DaemonEnv, KeyRange, Kv, KvRead, Kvs, Order};
-use futures_util::stream;
+use env::{Clock, DaemonEnv, Env, KeyRange, Kv, KvRead, Kvs, Order};
+use futures_util::{future, stream};
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use proto::wire::command::Action;
 use proto::{ClusterId, CommandId, ErrorCode, Failure, MetaId, Timestamp, frame, wire};
@@ -11,6 +11,7 @@ use simhost::{SimEnv, SimKvs};
 use super::{command, crashed, new_server, on_server, on_servers};
 use crate::raft::handle::User;
 use crate::raft::machine::StateMachine;
+use crate::raft::progress::{Progress, STALL_AFTER};
 use crate::raft::replica::{TABLES, read_meta, store_name};
 use crate::raft::root::RaftStore;
 use crate::raft::snapshot::transfer::{Chunks, Receiver};
@@ -68,6 +69,25 @@ async fn receive(
         receiver.take(chunk)?;
     }
     receiver.finish().await.map(|spare| SnapshotData { source: Source::Received(spare) })
+}
+
+/// No entry is applied during the first snapshot, so a leader whose disk hangs then has to give way.
+#[test]
+fn a_hung_first_snapshot_is_a_stall() {
+    on_server(0, async |server| {
+        let clock = server.clock().clone();
+        let progress = Progress::new(move || clock.now());
+        let mut machine = populated(&server, 1).await.reporting_to(progress.clone());
+        let host = server.life().host();
+        host.kvs().set_stuck(true);
+        let release = async {
+            server.clock().sleep(2 * STALL_AFTER).await;
+            assert!(progress.stall().is_some());
+            host.kvs().set_stuck(false);
+        };
+        let (builder, ()) = future::join(machine.try_create_snapshot_builder(false), release).await;
+        assert!(builder.is_some() && progress.stall().is_none());
+    });
 }
 
 /// A received snapshot becomes the state, byte for byte, and survives a crash. No other files are left.

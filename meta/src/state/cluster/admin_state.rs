@@ -190,7 +190,7 @@ impl MetaState {
         before: &[wire::GarbageSlot],
         row: &wire::GarbageRow,
     ) {
-        self.work.garbage(group, before, &row.slots);
+        self.work.garbage(&key, group, before, &row.slots);
         if row.slots.is_empty() {
             self.totals.garbage_extents = self.totals.garbage_extents.saturating_sub(1);
             tx.delete(t::GARBAGE, key);
@@ -232,6 +232,10 @@ impl MetaState {
         let nobody_drops = is_out_of_service && self.map.disk_health(disk) == Health::Down;
         let keeps_any = if nobody_drops {
             self.missed_elsewhere(disk).is_some()
+        } else if self.totals.has_recoded {
+            // The drop of a slot leaves only shards that the servers have not confirmed. For those of a recoding, that takes all
+            // voters and up to an hour.
+            self.work.keeps_left_slots(disk)
         } else {
             self.work.drops(disk).next().is_some()
         };

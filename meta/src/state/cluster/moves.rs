@@ -69,8 +69,9 @@ impl MetaState {
             row.deleted_ms = tx.now.as_millis();
             self.totals.garbage_extents = self.totals.garbage_extents.saturating_add(1);
         }
-        self.work.garbage(group, &before, &row.slots);
-        tx.put(t::GARBAGE, t::extent_key(group, t::WHOLE_SLOT), &row);
+        let key = t::extent_key(group, t::WHOLE_SLOT);
+        self.work.garbage(&key, group, &before, &row.slots);
+        tx.put(t::GARBAGE, key, &row);
         Ok(())
     }
 }

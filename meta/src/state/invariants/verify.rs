@@ -550,7 +550,8 @@ impl Check<'_> {
             );
             let Some(claim) = claim else { continue };
             if row.keeps_old {
-                *replaced.entry(old.0).or_default() += claim.length;
+                let sum = replaced.entry(old.0).or_default();
+                *sum = sum.saturating_add(claim.length);
             }
             self.claim(claims, row.new, claim.owner.as_ref(), claim.version)?;
         }

@@ -113,7 +113,7 @@ impl MetaState {
         let group = self.map.groups().get(&id).ok_or_else(|| corrupt(format!("group {id} is unknown")))?;
         let slots = garbage_slots(group);
         self.work.missing(group, row.missing, 0);
-        self.work.garbage(id, &[], &slots);
+        self.work.garbage(&key, id, &[], &slots);
         self.count_missing(row.missing, 0);
         self.totals.extents = self.totals.extents.saturating_sub(1);
         self.totals.garbage_extents = self.totals.garbage_extents.saturating_add(1);

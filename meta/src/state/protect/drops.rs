@@ -39,7 +39,13 @@ pub fn confirm_drops(
         } else if let Some(forwarding) = kv.get(t::RECODED, &key)? {
             reply.successors.insert(place, forwarding);
             u32::MAX
-        } else if is_over(extent.granted(), state.orphan_time()) || kv.get(t::GARBAGE, &key)?.is_some() {
+        } else if kv.get(t::GARBAGE, &key)?.is_some() {
+            0
+        } else if extent.is_of_recoding() {
+            // A leader may have shown its swap only to another voter. With an empty row, the node asks all voters.
+            reply.successors.insert(place, bytes::Bytes::new());
+            u32::MAX
+        } else if is_over(extent.granted(), state.orphan_time()) {
             0
         } else {
             u32::MAX

@@ -84,7 +84,8 @@ impl MetaState {
                 ExtentRef { id: trace.extent.clone(), group: trace.group, length }
             })),
         };
-        Ok(wire::TraceExtentReply { current, is_salvaging: self.is_salvaging() })
+        let restoration = self.upkeep.restoration.filter(|_| self.is_salvaging());
+        Ok(wire::TraceExtentReply { current, restored_ms: restoration.map_or(0, |last| last.restored_ms()) })
     }
 
     /// These extents and all that they lead to, each before its successors and with its forwarding row.

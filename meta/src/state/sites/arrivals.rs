@@ -70,6 +70,18 @@ pub(super) fn check_batch(added: &[Arrival], rows: usize, different_rows: usize)
     Ok(())
 }
 
+/// An import knows its copies by their times, so it would take a copy with another time for a foreign version.
+fn check_time(row: &wire::CopyRow, now_ms: u64) -> Result<(), proto::Failure> {
+    if row.object().modified_ms <= now_ms {
+        return Ok(());
+    }
+    let text = format!(
+        "the time of {} is later than cluster time: check the clocks of both sides, and import again later",
+        quoted(&row.object().key)
+    );
+    Err(proto::Failure::new(ErrorCode::InvalidRequest, text))
+}
+
 impl MetaState {
     pub(super) fn check_arrival(
         &self,
@@ -190,6 +202,19 @@ impl MetaState {
         self.discard(tx, row).map(drop)
     }
 
+    /// Below level 4, `apply` gives a version from the future an earlier time. So the leader refuses it before the proposal.
+    pub(crate) fn check_import_times(
+        &self,
+        import: &wire::ImportVersions,
+        wall: proto::Timestamp,
+    ) -> Result<(), proto::Failure> {
+        if import.is_restore || self.level() >= proto::Level::HISTORIES {
+            return Ok(());
+        }
+        let now_ms = self.limit_time(wall).max(self.cluster_time()).as_millis();
+        import.added.iter().flat_map(|arrival| &arrival.row).try_for_each(|row| check_time(row, now_ms))
+    }
+
     pub(crate) fn import_versions(
         &mut self,
         tx: &mut Tx<'_>,
@@ -206,12 +231,8 @@ impl MetaState {
             let given = arrival.row.take().unwrap_or_default();
             check_version(&given)?;
             let (key, mut row) = (given.name().key, from_copy(&given));
-            // An import knows its copies by their times, so it would take a copy with another time for a foreign version.
-            if !import.is_restore && row.modified_ms > now_ms && self.level() >= proto::Level::HISTORIES {
-                return Err(invalid(format!(
-                    "the time of {} is later than cluster time: check the clocks of both sides, and import again later",
-                    quoted(&key)
-                )));
+            if !import.is_restore && self.level() >= proto::Level::HISTORIES {
+                check_time(&given, now_ms)?;
             }
             (row.version, row.modified_ms) =
                 (tx.version.0, if import.is_restore { now_ms } else { row.modified_ms.min(now_ms) });

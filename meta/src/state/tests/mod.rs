@@ -30,6 +30,7 @@ mod queries;
 mod rechecks;
 mod recode;
 mod repair;
+mod replacements;
 mod restores;
 mod revocations;
 mod sites;

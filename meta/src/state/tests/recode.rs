@@ -138,6 +138,25 @@ fn a_version_keeps_its_row() {
     assert_eq!(compare(&second, &last), Ok(0));
 }
 
+/// Damaged rows give two recoded extents of a group lengths whose sum overflows.
+#[test]
+fn huge_lengths_are_reported() {
+    let (mut cluster, first) = recoding();
+    let mut commit = cluster.extents("b", &[LENGTH]).unwrap();
+    let epoch = cluster.state.map().groups()[&GroupId(first.group)].epoch.0;
+    (commit.extents[0].group, commit.extents[0].epoch) = (first.group, epoch);
+    let second = wire::ExtentRef { id: commit.extents[0].id.clone(), ..first.clone() };
+    cluster.commit(commit);
+    cluster.swap(&first, "wide");
+    cluster.swap(&second, "wide");
+    let mut rows = cluster.all_rows();
+    let value = rows.tables.get_mut(tables::OBJECTS).unwrap().values_mut().next().unwrap();
+    let mut row = wire::ObjectRow::decode(value.clone()).unwrap();
+    row.extents[0].length = u64::MAX;
+    *value = row.encode_to_vec().into();
+    assert!(!verify(&cluster.state, &rows).unwrap().is_empty());
+}
+
 #[test]
 fn a_swap_needs_two_nodes_and_the_true_groups() {
     use ErrorCode::{CommandExpired, Forbidden, InvalidRequest, StaleEpoch};
@@ -233,6 +252,19 @@ fn old_extents_wait_for_time_backups_and_whole_successors() {
         confirm_drops(&cluster.state, &rows, &wire::ConfirmDrops { extents: vec![name(&old)] }).unwrap();
     assert_eq!(reply.stripes_needed, [u32::MAX], "a majority alone frees nothing");
     assert_eq!(wire::ForwardingRow::decode(reply.successors[&0].clone()).unwrap().new, new);
+}
+
+/// A server that has not seen a swap cannot free its new extent together with the leader.
+#[test]
+fn an_orphaned_new_extent_needs_all_voters() {
+    let (mut cluster, old) = recoding();
+    let id = proto::ExtentId::of_recoding(cluster.state.cluster_time(), 7).to_wire();
+    cluster.pass(2 * HOUR_MS);
+    let confirm = wire::ConfirmDrops { extents: vec![name(&wire::ExtentRef { id, ..old })] };
+    let rows = cluster.all_rows();
+    let reply = confirm_drops(&cluster.state, &rows, &confirm).unwrap();
+    assert_eq!(reply.stripes_needed, [u32::MAX]);
+    assert!(reply.successors[&0].is_empty());
 }
 
 /// A place of backups keeps the old extents for a week, however many other places there are, and whatever these keep later.

@@ -7,6 +7,7 @@ use placement::{Group, SlotState};
 use proto::{DiskId, GroupId, TaskId, wire};
 
 use crate::state::db::cow::{CopyOnWrite, SharedMap};
+use crate::state::db::tables as t;
 
 type Counts = SharedMap<(DiskId, GroupId), u64>;
 
@@ -15,6 +16,8 @@ type Counts = SharedMap<(DiskId, GroupId), u64>;
 pub(crate) struct WorkIndex {
     /// Entries of garbage rows.
     drops: Counts,
+    /// Those of them that are about a whole slot.
+    left_slots: Counts,
     /// Extents that miss the slot on this disk.
     fills: Counts,
     /// Slots that are rebuilding.
@@ -73,12 +76,21 @@ impl WorkIndex {
     /// Updates the counts when the entries of one of the group's garbage rows change.
     pub(crate) fn garbage(
         &mut self,
+        key: &[u8],
         group: GroupId,
         before: &[wire::GarbageSlot],
         after: &[wire::GarbageSlot],
     ) {
-        before.iter().for_each(|slot| count(&mut self.drops, (DiskId(slot.disk), group), false));
-        after.iter().for_each(|slot| count(&mut self.drops, (DiskId(slot.disk), group), true));
+        let left_slots = (*key == *t::extent_key(group, t::WHOLE_SLOT)).then_some(&mut self.left_slots);
+        for counts in left_slots.into_iter().chain([&mut self.drops]) {
+            before.iter().for_each(|slot| count(counts, (DiskId(slot.disk), group), false));
+            after.iter().for_each(|slot| count(counts, (DiskId(slot.disk), group), true));
+        }
+    }
+
+    /// Whether the disk has yet to drop a slot that has moved away.
+    pub(crate) fn keeps_left_slots(&self, disk: DiskId) -> bool {
+        self.left_slots.range(pairs(disk)).next().is_some()
     }
 
     /// Whether there is any work for the disk.

@@ -57,7 +57,7 @@ pub struct SimConnection(Arc<End>);
 
 impl SimConnection {
     pub(super) fn new(conn: Arc<Conn>, side: Side, peer_address: String) -> Self {
-        let peer_serial = conn.life(side.other()).host.id().serial();
+        let peer_serial = conn.life(side.other()).host.serial();
         Self(Arc::new(End { conn, side, peer_address, peer_serial }))
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Expect, Net, NetError};
-use proto::{InvalidInput, Role, Serial, Timestamp, wire};
+use proto::{InvalidInput, Role, Timestamp, wire};
 
 use super::conn::{Conn, Side};
 use super::connection::SimConnection;
@@ -35,13 +35,6 @@ pub struct SimNet(Life);
 fn parse(address: &str) -> Option<(HostId, u16)> {
     let (host, port) = address.strip_prefix('h')?.split_once(':')?;
     Some((HostId(host.parse().ok()?), port.parse().ok()?))
-}
-
-impl HostId {
-    /// The serial number of the host's certificate.
-    pub fn serial(self) -> Serial {
-        Serial::new(&[&[0x40][..], &self.0.to_be_bytes()].concat())
-    }
 }
 
 /// A signature needs no key here: no other module can call this function.
@@ -163,7 +156,7 @@ impl Net for SimNet {
     }
 
     fn sign(&self, message: &[u8]) -> Result<wire::Signature, InvalidInput> {
-        Ok(seal(Some(wire::Holder::new(self.0.host.identity(), &self.0.host.id().serial())), message))
+        Ok(seal(Some(wire::Holder::new(self.0.host.identity(), &self.0.host.serial())), message))
     }
 
     fn verify(&self, message: &[u8], signature: &wire::Signature) -> Result<(), InvalidInput> {

@@ -48,7 +48,7 @@ impl Guests {
     pub(super) fn start(cluster: &Arc<Cluster>, follower: Arc<Mutex<Follower>>) -> Arc<Self> {
         let connect = |holder: Identity| {
             let host = cluster.world.add_host(&holder.to_string(), holder.clone());
-            (wire::Holder::new(&holder, &host.id().serial()), Caller::new(host.boot(), Local::new()))
+            (wire::Holder::new(&holder, &host.serial()), Caller::new(host.boot(), Local::new()))
         };
         let (certificates, callers) = HOLDERS.iter().flat_map(|holder| holder.parse()).map(connect).unzip();
         let draws = cluster.world.stream("guests");

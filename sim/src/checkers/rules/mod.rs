@@ -105,7 +105,7 @@ impl Follower {
     fn replay(&mut self, cluster: &Cluster, replica: &mut Replica, latest: &Rows) -> Checked<bool> {
         let log = latest.meta.process.host().kvs().forensic("raft");
         let Some(log) = log.filter(|log| is_log_of_state(log, latest)) else { return Ok(false) };
-        let holder = |host: &simhost::Host| wire::Holder::new(host.identity(), &host.id().serial());
+        let holder = |host: &simhost::Host| wire::Holder::new(host.identity(), &host.serial());
         replica.honest = cluster.clients().iter().map(|client| holder(client.host())).collect();
         for entry in
             inspect::entries(&log, replica.index + 1, usize::try_from(latest.applied - replica.index)?)?

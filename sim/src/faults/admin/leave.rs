@@ -22,6 +22,8 @@ use crate::world::oracle;
 
 /// Interval between two checks.
 const LOOK: Duration = Duration::from_millis(500);
+/// Operators wait this long after the faults for a task that says what blocks it.
+const BLOCKED_LIMIT: Duration = Duration::from_secs(200);
 /// How often a dead disk is replaced rather than a working one, in a million.
 const DEAD_PPM: u32 = 700_000;
 /// How often a drained disk is replaced by a new one, in a million.
@@ -107,9 +109,19 @@ async fn begun(cluster: &Arc<Cluster>, draws: &Stream, begin: wire::BeginTask) -
     }
 }
 
-/// The final state of the task; `None` if it is no longer listed.
+/// The final state of the task; `None` if it is no longer listed, or still blocked long after the faults.
+///
+/// Orphaned shards may take its room until their leases end. The task has to end during the healing, whose clocks pass that time.
 async fn ended(cluster: &Cluster, task: TaskId) -> Option<TaskState> {
+    let mut calm = Duration::ZERO;
     loop {
+        calm += LOOK * u32::from(cluster.faults.is_calm());
+        if calm > BLOCKED_LIMIT
+            && let Ok(listed) = async { cluster.admin().await?.tasks().await }.await
+            && listed.paces.iter().any(|pace| pace.id == task.0 && !pace.stuck.is_empty())
+        {
+            return None;
+        }
         if let Some(metadata) = oracle::latest(cluster) {
             // After a server has lost entries, the task may be missing for a while.
             let known = metadata.machine.tasks().get(task).map(wire::Task::state);

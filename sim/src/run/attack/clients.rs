@@ -145,6 +145,9 @@ impl Attack {
             bucket
                 .set(wire::SetBucket { versioning, expiry: Some(expiry(MONTH_MS)), ..Default::default() })
                 .await?;
+        }
+        for name in BUCKETS {
+            let bucket = tenant.bucket(name.parse()?);
             for number in 0..KEYS {
                 let retention = self.retention(wire::LockMode::Compliance, MONTH_MS);
                 let lock = (name == VAULT && number % 2 == 0)

@@ -39,6 +39,8 @@ pub(super) struct State {
     pub(super) victim: Arc<Contents>,
     pub(super) neighbour: Arc<Contents>,
     pub(super) is_restoring: bool,
+    /// A task empties a deleted bucket of the victim, under the rules of level 3.
+    is_clearing_undated: bool,
 }
 
 /// The facts of the run that the model needs at a step.
@@ -108,15 +110,17 @@ pub(super) struct Model {
 impl State {
     fn read(kv: &impl KvRead, applied: u64) -> Self {
         let totals = rows::<wire::Totals>(kv, t::TOTALS, &t::whole_table()).pop();
-        let is_restore = |task: &wire::Task| {
-            task.kind() == wire::TaskKind::Restore && task.tenant == VICTIM && task.is_active()
-        };
+        let totals = totals.map(|(_, totals)| totals).unwrap_or_default();
+        let mut tasks = rows::<wire::Task>(kv, t::TASKS, &t::whole_table());
+        tasks.retain(|(_, task)| task.tenant == VICTIM && task.is_active());
         Self {
             applied,
-            time_ms: totals.map_or(0, |(_, totals)| totals.cluster_time_ms),
+            time_ms: totals.cluster_time_ms,
             victim: Arc::new(Contents::read(kv, VICTIM)),
             neighbour: Arc::new(Contents::read(kv, NEIGHBOUR)),
-            is_restoring: rows(kv, t::TASKS, &t::whole_table()).iter().any(|(_, task)| is_restore(task)),
+            is_restoring: tasks.iter().any(|(_, task)| task.kind() == wire::TaskKind::Restore),
+            is_clearing_undated: totals.level < proto::Level::HISTORIES.number()
+                && tasks.iter().any(|(_, task)| task.kind().is_deletion()),
         }
     }
 }
@@ -226,6 +230,13 @@ impl Model {
     fn go_back_to(&mut self, state: State, facts: &Facts) {
         self.is_order_lost |= self.has_future_dates || self.changed_ms > facts.now_ms;
         self.changed_ms = state.time_ms;
+        // The restored log may have deletions that no server had applied.
+        let fresh = (self.state.time_ms.min(state.time_ms), self.state.time_ms.min(facts.now_ms));
+        for (tenant, contents) in [(VICTIM, &state.victim), (NEIGHBOUR, &state.neighbour)] {
+            for name in contents.deleted.keys() {
+                self.first_graces.entry((tenant, name.clone())).or_insert(fresh);
+            }
+        }
         self.graces.clone_from(&self.first_graces);
         self.points.retain(|(time_ms, _)| *time_ms < state.time_ms && !self.is_order_lost);
         (self.state, self.is_frozen, self.thaws) = (state, false, self.thaws + 1);
@@ -366,7 +377,11 @@ impl Model {
         let is_busy = before.is_restoring || step.restores() || self.is_order_lost;
         let is_new = self.points.last().is_none_or(|(_, known)| *known != before.victim);
         if is_exact && is_new && !is_busy && before.time_ms < after.time_ms {
-            self.points.push((before.time_ms, before.victim.clone()));
+            if before.is_clearing_undated {
+                self.excuses.push(Excuse::UndatedDeletion);
+            } else {
+                self.points.push((before.time_ms, before.victim.clone()));
+            }
         }
     }
 }

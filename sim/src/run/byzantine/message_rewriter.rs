@@ -42,6 +42,8 @@ struct State {
     /// The entries as they were first sent, by term and index. All followers but `misled` hear the same lie.
     entries: BTreeMap<(u64, u64), Option<Payload>>,
     has_removed_members: bool,
+    /// The liar's own state, which lacks its changes to the entries, has gone to a follower.
+    has_sent_snapshot: bool,
     /// The follower whose log has no backups, so that it refuses each release of old extents.
     misled: Option<HostId>,
     /// The forwarding rows that any server has named, by their old extents.
@@ -72,6 +74,10 @@ impl MessageRewriter {
 
     pub(super) fn has_removed_members(&self) -> bool {
         lock(&self.state).has_removed_members
+    }
+
+    pub(super) fn has_sent_snapshot(&self) -> bool {
+        lock(&self.state).has_sent_snapshot
     }
 
     pub(super) fn fork_log(&self, follower: HostId) {
@@ -113,6 +119,7 @@ impl MessageRewriter {
                     }
                 }
             }
+            Call::RaftSnapshot(_) if from == self.host => state.has_sent_snapshot = true,
             Call::RecodeExtents(job) if from == self.host && state.lie == Some(Lie::FalseCodes) => {
                 job.placements.iter_mut().for_each(falsify_code)
             }

@@ -30,6 +30,7 @@ use crate::plants::{self, DisabledGuard};
 use crate::run::options::{HEALING_LIMIT, RunOptions};
 use crate::run::recode;
 use crate::world::cluster::{BUCKET, Cluster, MetaHost, PROFILE, TENANT};
+use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle;
 use crate::world::plan::{NodePlan, Plan};
@@ -201,9 +202,12 @@ impl ByzantineRun {
         cluster.nodes().iter().for_each(|node| node.process.kill(Death::Process, Duration::ZERO));
         cluster.world.sleep(5 * SECOND).await;
         self.check();
-        if !self.needs_two_persons && self.rewriter.has_removed_members() || self.rewriter.has_forked_log() {
-            // The honest servers have their states, but no longer form a cluster.
+        if !self.needs_two_persons && self.rewriter.has_removed_members() {
+            cluster.findings.excuse(Excuse::VotersRemoved);
             return Ok(());
+        }
+        if self.rewriter.has_forked_log() || self.rewriter.has_sent_snapshot() && !self.has_majority().await {
+            self.recover_from_one_server().await?;
         }
         self.persist(async || self.remove_liar().await).await?;
         self.persist(async || self.restore().await).await?;
@@ -216,6 +220,22 @@ impl ByzantineRun {
             });
         refused.await?;
         cluster.world.probe("a cluster recovered from a siege");
+        Ok(())
+    }
+
+    async fn has_majority(&self) -> bool {
+        let change =
+            async || Outcome::Ok(self.cluster.admin().await?.create_tenant(&"probe".parse()?).await?);
+        self.cluster.persist(90 * SECOND, SECOND, change).await.is_ok()
+    }
+
+    /// The liar has given the honest servers different states. Operators go on from the newest one.
+    async fn recover_from_one_server(&self) -> Outcome {
+        let newest = self.honest_states().into_iter().max_by_key(oracle::Metadata::last_version);
+        let newest = newest.ok_or("no honest server has a state")?.rows.meta.clone();
+        faults::restores::lose_and_restore(&self.cluster, &newest, None).await;
+        self.liar.process.want(false);
+        self.cluster.world.probe("operators went on from one honest server");
         Ok(())
     }
 

@@ -89,10 +89,9 @@ impl ByzantineRun {
         let exists =
             |shard: &ShardName| disks.by_uuid.values().any(|disk| disk.shards.get(shard) == Some(&true));
         for shard in self.rewriter.committed_shards() {
-            let key = tables::extent_key(shard.group, shard.extent);
-            let has = |state: &Metadata, table| state.rows.kv.get(table, &key).is_ok_and(|row| row.is_some());
+            // The recovery reads the successors of such an extent.
             let is_released = self.rewriter.has_forked_log()
-                && states.iter().all(|state| has(state, tables::RECODED) && !has(state, tables::EXTENTS));
+                && states.iter().all(|state| state.is_released(shard.group, shard.extent));
             self.require(exists(&shard) || is_released, format!("shard {shard} is on no disk any more"));
         }
     }

@@ -197,14 +197,19 @@ impl Plan {
 
 /// Builds the plan from the shards that were found.
 pub fn plan(found: &Inventory, filter: &Filter) -> Plan {
-    plan_stripes(found, &found.stripes, filter)
+    let mut last_owners = LastOwners::default();
+    found.hints.iter().flatten().for_each(|hint| last_owners.add(hint));
+    plan_stripes(found, &found.stripes, filter, &last_owners)
 }
 
 /// Builds the plan of some stripes, whose hints the inventory has.
-pub(super) fn plan_stripes(found: &Inventory, stripes: &Stripes, filter: &Filter) -> Plan {
+pub(super) fn plan_stripes(
+    found: &Inventory,
+    stripes: &Stripes,
+    filter: &Filter,
+    last_owners: &LastOwners,
+) -> Plan {
     let mut plan = Plan::default();
-    let mut last_owners = LastOwners::default();
-    found.hints.iter().flatten().for_each(|hint| last_owners.add(hint));
     let mut objects = Objects::new();
     for (stripe, shards) in stripes {
         let said: BTreeSet<usize> = shards.iter().filter_map(|shard| shard.hint).collect();
@@ -217,7 +222,7 @@ pub(super) fn plan_stripes(found: &Inventory, stripes: &Stripes, filter: &Filter
             let agrees = |shard: &&Shard| shard.hint.map_or(said.len() == 1, |hint| hint == *number);
             let shards = shards.iter().filter(agrees);
             let added = match hint {
-                Ok(hint) if filter.takes(hint) => add(&mut objects, &last_owners, hint, *stripe, shards),
+                Ok(hint) if filter.takes(hint) => add(&mut objects, last_owners, hint, *stripe, shards),
                 Ok(_) => Ok(()),
                 Err(problem) => Err(problem.clone()),
             };
@@ -316,6 +321,16 @@ impl Object {
 }
 
 impl Part {
+    /// The offset in the put behind its last byte.
+    pub(super) fn end(&self) -> u64 {
+        self.in_put + u64::from(self.bytes)
+    }
+
+    /// Whether its best stripe was written by a recoding.
+    pub(super) fn is_recoded(&self) -> bool {
+        self.copies.first().is_some_and(|copy| copy.stripe.extent.is_of_recoding())
+    }
+
     /// `None` if the stripe is not encrypted, or its hint is invalid.
     pub(super) fn parsed_encryption(&self) -> Option<Encryption> {
         Encryption::decode(self.encryption.clone()).ok().filter(|_| !self.encryption.is_empty())

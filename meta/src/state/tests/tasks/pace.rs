@@ -145,6 +145,21 @@ fn drains_take_room_from_one_another() {
     assert!(second.message.contains("enough without task 1 (drain of node 5)"), "{second}");
 }
 
+/// The only node of a rack has more slots without a place than one round tries. The drain of another disk ends all the same.
+#[test]
+fn a_blocked_drain_stops_no_other() {
+    let mut cluster = Cluster::with_racks(3);
+    for number in 0..13 {
+        let profile = cluster.profile(&format!("more-{number}"));
+        cluster.done(profile);
+    }
+    begun(&mut cluster, TaskKind::DrainNode, 1, 0);
+    begun(&mut cluster, TaskKind::DrainDisk, 0, 3);
+    heal(&mut cluster, &conditions(), &[1, 2, 3]);
+    assert!(groups_on(&cluster, 1) + groups_on(&cluster, 2) > 64);
+    assert_eq!(groups_on(&cluster, 3), 0);
+}
+
 /// Only a few slots leave a disk at a time, including those that began to leave in earlier rounds.
 #[test]
 fn few_slots_leave_at_once() {
