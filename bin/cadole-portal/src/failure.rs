@@ -3,7 +3,7 @@
 use hyper::StatusCode;
 use proto::wire::PortalProblem;
 
-use crate::view::Language;
+use crate::language::Language;
 
 #[derive(Debug)]
 pub(crate) enum Failure {

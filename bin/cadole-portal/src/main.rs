@@ -10,11 +10,15 @@
 mod config;
 mod failure;
 mod gateways;
+mod identity;
+mod language;
 mod outbound;
 mod pages;
 mod portal;
+mod routes;
 mod sign_in;
 mod view;
+mod visit;
 mod web;
 
 use std::convert::Infallible;
@@ -90,7 +94,7 @@ async fn serve(portal: Arc<Portal>) -> anyhow::Result<()> {
     info!(address = %server.address(), url = %config.url, "portal started");
     let service = service_fn(move |request| {
         let portal = portal.clone();
-        async move { Ok::<_, Infallible>(portal.answer(request).await) }
+        async move { Ok::<_, Infallible>(routes::answer(&portal, request).await) }
     });
     server.serve(service, Signals::ready()?.stop(), GRACE).await;
     Ok(())

@@ -11,7 +11,7 @@ use s3::{Code, Error};
 use s3s::checksum::ChecksumHasher;
 use s3s::dto;
 
-use crate::front::Trailers;
+use crate::body_end::Trailers;
 use crate::text;
 
 const PREFIX: &str = "x-amz-checksum-";

@@ -10,10 +10,12 @@
 #![recursion_limit = "256"]
 
 mod api;
+mod body_end;
 mod checksums;
 mod config;
 mod front;
 mod portal;
+mod record;
 mod sealing;
 mod text;
 mod xml;
@@ -96,7 +98,10 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     };
     let ring = sealing::read(&config.sealing_key).context("sealing_key")?;
     if arguments.check {
-        config.check_on_machine().with_context(|| file.display().to_string())?;
+        config
+            .check_on_machine()
+            .and_then(|()| portal::check_on_machine(&config))
+            .with_context(|| file.display().to_string())?;
         // A closed standard output is not a failure.
         let _ = writeln!(io::stdout(), "{}: good for an S3 gateway, gateway/{name}", file.display());
         return Ok(());

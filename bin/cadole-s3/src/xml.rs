@@ -172,6 +172,13 @@ pub(crate) fn write(
     Ok(escaped.into())
 }
 
+/// The text of an element in the document of an error response.
+pub(crate) fn error_element(response: &http::Response<s3s::Body>, name: &str) -> Option<String> {
+    let body = response.body().bytes()?;
+    let (_, rest) = str::from_utf8(&body).ok()?.split_once(&format!("<{name}>"))?;
+    Some(quick_xml::escape::unescape(rest.split_once('<')?.0).ok()?.into_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

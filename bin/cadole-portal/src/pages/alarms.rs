@@ -5,9 +5,9 @@ use proto::wire::{KeyNotice, LedgerStatus, MassDeletion, PortalProblem};
 
 use super::{Page, history, keys, overview};
 use crate::failure::explain;
+use crate::language::{DAY_MS, tr};
 use crate::view::elements::{Tone, name, notice};
 use crate::view::layout::sign_in_link;
-use crate::view::{DAY_MS, tr};
 
 /// A quota is nearly used up from this share on.
 const QUOTA_WARNING_PERCENT: u64 = 90;

@@ -7,8 +7,9 @@ use proto::wire::{Bucket, PortalCors, PortalSetBucket, Versioning};
 use reqwest::Url;
 
 use super::{Page, buckets, publishing, settings};
+use crate::language::{DAY_MS, tr};
 use crate::view::elements::{facts, name};
-use crate::view::{DAY_MS, form, tr};
+use crate::view::form;
 use crate::web::response::Outcome;
 
 pub(super) async fn show(page: &Page<'_>) -> Outcome {

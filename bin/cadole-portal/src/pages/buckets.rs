@@ -11,7 +11,7 @@ use proto::wire::{
 use super::{Page, overview, publishing};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
-use crate::view::Language;
+use crate::language::Language;
 use crate::view::elements::{Tone, action, badge, facts, name, table};
 use crate::web::response::Outcome;
 

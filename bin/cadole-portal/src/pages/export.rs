@@ -7,8 +7,9 @@ use proto::wire::{Bucket, PortalEmpty, PortalUsageDay};
 
 use super::{Page, buckets};
 use crate::gateways::unexpected;
+use crate::language::DAY_MS;
+use crate::view::chart;
 use crate::view::csv::{self, Cell};
-use crate::view::{DAY_MS, chart};
 use crate::web::response::{self, Outcome, add_header};
 
 const ENGLISH: &str = "date,organisation,bucket,files,bytes,older versions,bytes of older versions,bytes of unfinished uploads,\

@@ -12,8 +12,9 @@ use proto::wire::{
 use super::{Page, buckets, publishing};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
+use crate::language::tr;
 use crate::view::elements::{Tone, action, badge, facts, name, table};
-use crate::view::{form, tr};
+use crate::view::form;
 use crate::web::fields::link;
 use crate::web::response::Outcome;
 

@@ -9,8 +9,9 @@ use proto::wire::{FindDeletedReply, PortalUndelete, Restorable};
 use super::{Page, buckets, files, publishing, restore};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
+use crate::language::tr;
 use crate::view::elements::{Tone, facts, name, notice, table};
-use crate::view::{form, tr};
+use crate::view::form;
 use crate::web::fields::link;
 use crate::web::response::Outcome;
 

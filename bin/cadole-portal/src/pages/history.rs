@@ -8,7 +8,7 @@ use proto::wire::{Activity, Actor, PortalEvent, PortalListHistory, PortalProblem
 use super::Page;
 use crate::failure::explain;
 use crate::gateways::unexpected;
-use crate::view::Language;
+use crate::language::Language;
 use crate::view::elements::{Tone, badge, name, table};
 use crate::web::response::Outcome;
 

@@ -11,8 +11,9 @@ use proto::wire::{
 use super::{Page, buckets, programs};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
+use crate::language::Language;
 use crate::view::elements::{Tone, action, badge, copyable, facts, name, notice, table};
-use crate::view::{Language, typed};
+use crate::view::typed;
 use crate::web::response::Outcome;
 
 const DAYS_MAX: u32 = 365;

@@ -6,7 +6,6 @@ mod alarms;
 mod bucket_settings;
 mod buckets;
 mod emergency;
-pub(crate) mod entrance;
 mod export;
 mod files;
 mod folder;
@@ -26,8 +25,8 @@ use proto::wire::PortalProblem;
 
 use self::page::{Page, Section};
 use crate::failure::Failure;
+use crate::visit::{Verb, Visit};
 use crate::web::response::Outcome;
-use crate::web::visit::{Verb, Visit};
 
 /// Answers a request for a page of a tenant.
 pub(crate) async fn route(visit: &Visit<'_>, verb: Verb) -> Outcome {

@@ -7,8 +7,9 @@ use proto::wire::{PortalEmpty, PortalUsageDay, Tenant};
 
 use super::{Page, alarms, files};
 use crate::gateways::unexpected;
+use crate::language::{Language, tr};
 use crate::view::elements::table;
-use crate::view::{Language, chart, form, tr};
+use crate::view::{chart, form};
 use crate::web::response::Outcome;
 
 /// The periods that the chart offers.

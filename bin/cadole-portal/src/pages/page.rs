@@ -14,17 +14,19 @@ use proto::wire::{
 };
 use proto::{Level, TenantName};
 
-use super::{alarms, entrance, people};
+use super::{alarms, people};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
-use crate::sign_in::Session;
+use crate::identity::Session;
+use crate::language::{Language, zoned};
+use crate::sign_in::entrance;
 use crate::view::elements::{Tone, detail, name, notice};
 use crate::view::form::{self, Field};
 use crate::view::layout::Layout;
-use crate::view::{Language, typed, zoned};
+use crate::view::typed;
+use crate::visit::Visit;
 use crate::web::fields::link;
 use crate::web::response::{Response, redirect};
-use crate::web::visit::Visit;
 
 /// An entry of the navigation.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use proto::wire::{PortalEmpty, PortalInvite, PortalPeople, PortalProblem, Portal
 use super::{Page, history};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
+use crate::language::{Language, tr};
 use crate::view::elements::{Tone, action, badge, copyable, facts, name, notice, table};
-use crate::view::{Language, tr};
 use crate::web::fields::link;
 use crate::web::response::{Outcome, redirect};
 

@@ -12,8 +12,8 @@ use super::restore::{self, FIELDS};
 use super::{Page, buckets, overview, publishing, settings};
 use crate::failure::{Failure, explain};
 use crate::gateways::unexpected;
+use crate::language::{DAY_MS, Language, tr, zoned};
 use crate::view::elements::{Tone, facts, name, notice};
-use crate::view::{DAY_MS, Language, tr, zoned};
 use crate::web::fields::link;
 use crate::web::response::Outcome;
 

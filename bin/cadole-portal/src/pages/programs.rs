@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 use proto::wire::AccessKey;
 
+use crate::language::{Language, tr};
 use crate::view::elements::{copyable, facts, name};
-use crate::view::{Language, tr};
 use crate::web::origin::Origin;
 
 /// Gateways accept any region, and programs need one.

@@ -5,7 +5,7 @@ use proto::public::SEPARATOR;
 use proto::wire::{Bucket, PortalPublication, PortalPublishing, PortalSetBucket};
 
 use super::{Page, bucket_settings};
-use crate::view::Language;
+use crate::language::Language;
 use crate::view::elements::{Tone, badge, copyable, name, notice};
 use crate::web::response::Outcome;
 

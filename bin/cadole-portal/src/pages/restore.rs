@@ -10,8 +10,9 @@ use proto::wire::{PortalEmpty, PortalRestore, Restore, Task, TaskState};
 use super::{Page, buckets};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
+use crate::language::{Language, tr, zoned};
 use crate::view::elements::{Tone, badge, name, table};
-use crate::view::{Language, tr, typed, zoned};
+use crate::view::typed;
 use crate::web::response::{Outcome, redirect};
 
 /// The fields of the form.

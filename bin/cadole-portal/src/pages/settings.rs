@@ -6,8 +6,8 @@ use proto::settings::Setting;
 use proto::wire::{Bucket, ExpiryRule, Versioning};
 
 use super::publishing;
+use crate::language::{Language, tr};
 use crate::view::elements::name;
-use crate::view::{Language, tr};
 
 /// Further expiry rules are left out.
 const RULES_MAX: usize = 10;

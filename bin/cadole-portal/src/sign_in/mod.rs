@@ -1,8 +1,6 @@
 //! The beginning and the end of a session.
 
-mod answers;
-mod provider;
-mod sessions;
+pub(crate) mod entrance;
 
 use hyper::header::REFRESH;
 use proto::text::with_causes;
@@ -11,18 +9,15 @@ use proto::wire::portal_request::Call;
 use proto::wire::{PortalEmpty, PortalProblem, PortalRequest, PortalSignIn};
 use tracing::{info, warn};
 
-use self::provider::Account;
-pub(crate) use self::provider::Provider;
-pub(crate) use self::sessions::{Session, Sessions};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
-use crate::pages::entrance;
+use crate::identity::{Account, Provider, Session, provider};
+use crate::visit::Visit;
 use crate::web::cookie::Cookie;
 use crate::web::fields::link;
 use crate::web::limiter::subscriber;
 use crate::web::response::{Outcome, add_header, redirect};
 use crate::web::secret;
-use crate::web::visit::Visit;
 
 const INVITATION_BYTES_MAX: usize = 512;
 /// The sign-ins that one browser can have under way, in several tabs. Their cookie has `ATTEMPT.INVITATION` for each.

@@ -5,7 +5,7 @@ use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use proto::wire::PortalUsageDay;
 
-use super::{DAY_MS, Language, tr, zoned};
+use crate::language::{DAY_MS, Language, tr, zoned};
 
 const HEIGHT: u64 = 1000;
 

@@ -2,7 +2,7 @@
 
 use proto::text::printable;
 
-use super::Language;
+use crate::language::Language;
 
 pub(crate) enum Cell<'a> {
     Text(&'a str),

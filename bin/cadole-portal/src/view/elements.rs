@@ -3,8 +3,8 @@
 use maud::{Markup, Render, html};
 use proto::text::printable;
 
-use super::Language;
 use crate::failure::Failure;
+use crate::language::Language;
 
 /// The colour of an element. Its text always says the same.
 #[derive(Clone, Copy)]

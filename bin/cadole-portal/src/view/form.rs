@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use os::rng::OsRng;
 
 use crate::failure::Failure;
-use crate::sign_in::Session;
+use crate::identity::Session;
 use crate::web::fields::Fields;
 
 /// A form with the session's token, and with a number that prevents a second submission.

@@ -3,10 +3,11 @@
 use maud::{DOCTYPE, Markup, html};
 
 use super::elements::name;
-use super::{Language, form, tr, zoned};
-use crate::sign_in::Session;
+use super::form;
+use crate::identity::Session;
+use crate::language::{Language, tr, zoned};
+use crate::visit::Visit;
 use crate::web::response::{self, Response};
-use crate::web::visit::Visit;
 
 /// The parts that differ between pages.
 pub(crate) struct Layout<'a> {

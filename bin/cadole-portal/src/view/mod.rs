@@ -4,8 +4,5 @@ pub(crate) mod chart;
 pub(crate) mod csv;
 pub(crate) mod elements;
 pub(crate) mod form;
-mod language;
 pub(crate) mod layout;
 pub(crate) mod typed;
-
-pub(crate) use language::{DAY_MS, Language, tr, zoned};

@@ -6,4 +6,3 @@ pub(crate) mod limiter;
 pub(crate) mod origin;
 pub(crate) mod response;
 pub(crate) mod secret;
-pub(crate) mod visit;

@@ -18,8 +18,10 @@ use s3s::Body;
 use s3s::dto::StreamingBlob;
 
 use super::requests;
+use crate::body_end::{Trailers, of_body};
 use crate::checksums::{self, Checksums};
-use crate::{front, text};
+use crate::record::Record;
+use crate::text;
 
 /// An admitted request.
 #[derive(Clone)]
@@ -28,12 +30,12 @@ pub(crate) struct Call {
     pub(crate) context: RequestContext<Host>,
     pub(crate) exchange: Exchange,
     /// The facts about the request for the log.
-    pub(crate) record: front::Record,
+    pub(crate) record: Record,
     /// All headers, with those of the query or the form.
     pub(crate) headers: HeaderMap,
     /// The parameters `response-…`, which replace headers in the response to a read.
     pub(crate) overrides: Vec<(String, String)>,
-    pub(crate) trailers: Option<front::Trailers>,
+    pub(crate) trailers: Option<Trailers>,
     /// The length of the decoded body, if it is known.
     pub(crate) length: Option<u64>,
     /// A bound on the length of a form's file.
@@ -169,7 +171,7 @@ impl CheckedBody {
     }
 
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        let piece = self.body.next().await.transpose().map_err(|error| front::of_body(&*error))?;
+        let piece = self.body.next().await.transpose().map_err(|error| of_body(&*error))?;
         match &piece {
             Some(piece) => self.checksums.update(piece),
             None => self.checksums.compare()?,

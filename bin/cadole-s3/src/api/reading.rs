@@ -17,7 +17,7 @@ use super::fields::fields;
 use super::requests::{self, invalid, optional};
 use super::responses::{self, ok, set_checksum, set_encryption, set_part_checksum};
 use super::{ApiResult, Call, locks};
-use crate::front::Record;
+use crate::record::Record;
 use crate::text;
 
 /// A get or a head.

@@ -15,31 +15,15 @@ use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use proto::text::hex;
 use s3::{Code, Error};
+use s3s::Body;
 use s3s::crypto::{Checksum, Sha256};
-use s3s::{Body, TrailingHeaders};
 use s3s_sigv4::{AmzDate, EMPTY_STRING_SHA256_HASH};
 
 use super::signature::compare;
-use crate::text;
+use crate::body_end::Trailers;
 
 const LINE_BYTES_MAX: usize = 1 << 10;
 const TRAILERS_MAX: usize = 32;
-
-/// The headers that follow a body. They are known once the body has ended.
-#[derive(Clone)]
-pub(crate) enum Trailers {
-    OfLibrary(TrailingHeaders),
-    Decoded(Arc<OnceLock<BTreeMap<String, String>>>),
-}
-
-impl Trailers {
-    pub(crate) fn get(&self, name: &str) -> Option<String> {
-        match self {
-            Self::OfLibrary(trailers) => trailers.read(|headers| text::header(headers, name))?,
-            Self::Decoded(trailers) => trailers.get()?.get(name).cloned(),
-        }
-    }
-}
 
 /// Each signature covers the one before it.
 pub(super) struct ChunkSigner {

@@ -5,8 +5,6 @@ use http::{HeaderValue, Response, StatusCode};
 use s3::{Code, Error};
 use s3s::Body;
 use s3s::service::S3Service;
-use s3s::stream::aws_chunked_stream::AwsChunkedStreamError;
-use s3s::stream::upload_stream::UploadStreamError;
 
 use crate::{text, xml};
 
@@ -15,7 +13,7 @@ pub(super) struct ErrorResponse(pub(super) Box<Response<Body>>);
 
 impl ErrorResponse {
     pub(super) fn is(&self, code: Code) -> bool {
-        element(&self.0, "Code").is_some_and(|name| name == code.name())
+        xml::error_element(&self.0, "Code").is_some_and(|name| name == code.name())
     }
 }
 
@@ -67,40 +65,4 @@ pub(super) fn add_request_id(response: &mut Response<Body>, id: &str) {
             Body::from([start, format!("<RequestId>{id}</RequestId></Error>").as_bytes()].concat());
         response.headers_mut().remove(CONTENT_LENGTH);
     }
-}
-
-/// The text of an element in the document of an error response, for the log.
-pub(super) fn element(response: &Response<Body>, name: &str) -> Option<String> {
-    let body = response.body().bytes()?;
-    let (_, rest) = str::from_utf8(&body).ok()?.split_once(&format!("<{name}>"))?;
-    Some(quick_xml::escape::unescape(rest.split_once('<')?.0).ok()?.into_owned())
-}
-
-pub(super) fn wrong_sha256() -> Error {
-    Error::new(Code::BadDigest, "the request body does not match x-amz-content-sha256")
-}
-
-/// The error for a body that could not be read to its end.
-pub(crate) fn of_body(error: &(dyn std::error::Error + 'static)) -> Error {
-    let causes = || std::iter::successors(Some(error), |error| (*error).source());
-    if let Some(error) = causes().find_map(|cause| cause.downcast_ref::<Error>()) {
-        return error.clone();
-    }
-    let chunked = error.downcast_ref::<AwsChunkedStreamError>().map(AwsChunkedStreamError::to_s3_error_code);
-    let code = chunked
-        .or_else(|| error.downcast_ref::<UploadStreamError>().map(UploadStreamError::to_s3_error_code));
-    let (code, text) = match code.as_ref().map(s3s::S3ErrorCode::as_str) {
-        Some("BadDigest") => return wrong_sha256(),
-        Some("SignatureDoesNotMatch") => {
-            (Code::SignatureDoesNotMatch, "the signature of a chunk does not match the request body")
-        }
-        Some("EntityTooLarge") => {
-            (Code::EntityTooLarge, "a signed chunk of the request body is too large: send smaller chunks")
-        }
-        _ => (
-            Code::IncompleteBody,
-            "the request body is incomplete or differs from its declared length: try again",
-        ),
-    };
-    Error::new(code, text)
 }

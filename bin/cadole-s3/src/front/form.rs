@@ -21,10 +21,10 @@ use s3s::xml::{Deserialize, Deserializer};
 use s3s_multipart::{Boundary, Multipart, parse_content_disposition};
 use sync_wrapper::SyncStream;
 
-use super::errors::of_body;
 use super::head::{Head, host_of, is_header, to_header};
 use super::policy::{self, Fields};
 use super::signature::{Verifier, compare};
+use crate::body_end::of_body;
 use crate::{text, xml};
 
 /// The most bytes and the longest time before the file begins. Amazon S3 allows 20 KB.

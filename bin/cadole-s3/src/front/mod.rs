@@ -5,7 +5,7 @@
 //! 3. The request is admitted if its tenant is within its share, and waits for its turn under the rate. Anonymous readers go
 //!    through [`public`].
 //! 4. [`mod@dispatch`] checks a document, and hands the request to [`api`].
-//! 5. The response gets the request's id and its [`cors`] headers, and is counted. The request is logged with its [`record`].
+//! 5. The response gets the request's id and its [`cors`] headers, and is counted. The request is logged with its [`Record`].
 
 mod body;
 mod chunks;
@@ -16,7 +16,6 @@ mod form;
 mod head;
 mod policy;
 mod public;
-mod record;
 mod routes;
 mod shortcut;
 mod signature;
@@ -25,6 +24,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use daemon::proxies::Proxies;
 use env::rpc::Local;
 use env::{Clock, Env, Rng};
 use futures_util::FutureExt;
@@ -45,17 +45,14 @@ use s3s::service::S3Service;
 
 use crate::api::{self, Call};
 use crate::config::Config;
+use crate::record::Record;
 use crate::text;
 use body::RequestBody;
-pub(crate) use chunks::Trailers;
 use cors::CrossOrigin;
-pub(crate) use daemon::proxies::{Network, Proxies, ProxyHeader};
 use dispatch::dispatch;
 use errors::ErrorResponse;
-pub(crate) use errors::of_body;
 use form::Form;
 use head::Head;
-pub(crate) use record::Record;
 use routes::Route;
 use signature::{Verified, Verifier};
 
@@ -127,7 +124,7 @@ impl Service {
     async fn serve(&self, request: Request<Incoming>) -> Response<Body> {
         let (began, id) = (Instant::now(), format!("{:016X}", self.gateway.env().rng().guessable_u64()));
         let (mut parts, incoming) = request.into_parts();
-        let record = Record::begin(&id, &parts, &self.proxies);
+        let record = Record::begin(&id, &parts, &head::host_of(&parts), &self.proxies);
         let _line = record.log_on_drop();
         let kind = METHODS.into_iter().find(|known| *known == parts.method).unwrap_or("other");
         let expects_continue = parts.version == Version::HTTP_11 && parts.headers.contains_key(EXPECT);
@@ -171,7 +168,8 @@ impl Service {
             Ok(head) => head,
             Err(error) => return *ErrorResponse::from(error).0,
         };
-        record.note_head(&head);
+        record.note_claim(signature::key_of(&head).as_deref(), Some(&head.key));
+        record.note_target(&head.bucket, head.parameter("versionId"));
         let (mut page, is_get) = (CrossOrigin::of(&head), head.parts.method == Method::GET);
         let result = match (&mut page, form::boundary_of(&head)) {
             (Some(page), _) if page.is_preflight => {
@@ -210,13 +208,13 @@ impl Service {
             body = Body::empty();
         }
         let route = Route::of(&head)?;
-        record.note_route(route, &head);
+        note_route(record, route, &head);
         let Verified { caller, body, trailers } = self.verifier.verify(&mut head, route, body).await?;
         if let Some(caller) = &caller {
             self.note_caller(caller, record);
         }
         // The query may have added headers.
-        record.note_route(route, &head);
+        note_route(record, route, &head);
         route.check_headers(&head)?;
         if route.creates_bucket() {
             // A name with a tenant only refers to a bucket that exists.
@@ -260,7 +258,7 @@ impl Service {
         }
         let length_max = body.size_hint().exact().unwrap_or(u64::MAX);
         let (form, file) = Form::read(&self.gateway, boundary, body).await?;
-        record.note_form(form.access_key(), form.field("key"));
+        record.note_claim(form.access_key(), form.field("key"));
         if let Some(page) = page {
             page.key = form.access_key().map(ToOwned::to_owned);
         }
@@ -342,4 +340,15 @@ async fn after_failed_read(
     let mut response = Response::new(Body::from(document));
     response.headers_mut().extend(headers.map(|(name, value)| (name, text::header_value(&value))));
     Ok(response)
+}
+
+fn note_route(record: &Record, route: &Route, head: &Head) {
+    let operation = route.operation(head);
+    record.note_operation(operation);
+    if operation.contains("Copy")
+        && let Some(source) = head.header("x-amz-copy-source")
+        && let Some((bucket, key, version)) = api::split_source(&source)
+    {
+        record.note_source(&bucket, &key, version);
+    }
 }

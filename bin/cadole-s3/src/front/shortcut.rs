@@ -18,10 +18,10 @@ use s3s::crypto::{Checksum, Sha256};
 use s3s::region::Region;
 use s3s_sigv4::{AmzContentSha256, AmzDate, AuthorizationV4, CredentialV4, Payload, PresignedUrlV4};
 
-use super::chunks::{self, ChunkSigner, Trailers};
-use super::errors::wrong_sha256;
+use super::chunks::{self, ChunkSigner};
 use super::head::Head;
 use super::signature::{SKEW_MAX, compare};
+use crate::body_end::{Trailers, wrong_sha256};
 use crate::text;
 
 const CONTENT_SHA256: &str = "x-amz-content-sha256";
@@ -256,10 +256,11 @@ mod tests {
     use http::Request;
     use s3s::auth::SimpleAuth;
 
-    use super::super::errors::{of_body, through};
+    use super::super::errors::through;
     use super::super::head::tests::head;
     use super::super::signature::service_of_version_4;
     use super::*;
+    use crate::body_end::of_body;
 
     /// The parts of a request, and of the text that its sender signs.
     #[derive(Clone, Debug)]

@@ -21,11 +21,11 @@ use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, TrailingH
 use s3s_sigv2::{Mode, create_string_to_sign};
 use subtle::ConstantTimeEq;
 
-use super::chunks::Trailers;
 use super::errors::{ErrorResponse, through};
 use super::head::Head;
 use super::routes::Route;
 use super::shortcut::Claim;
+use crate::body_end::Trailers;
 use crate::text;
 
 /// A chunk with a signature of its own is held in memory until that has been checked.

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::config::FactorClaim;
+use crate::config::portal::FactorClaim;
 
 /// A second factor counts for this time after it was given. That is the length of a session at ProConnect.
 const SECOND_FACTOR_MS: u64 = 12 * 3_600_000;

@@ -2,7 +2,6 @@
 //!
 //! It has a port of its own, so a firewall can keep S3 clients away from it, and their load does not delay a freeze.
 
-mod config;
 mod id_token;
 mod provider;
 
@@ -31,7 +30,6 @@ use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
 use crate::config::Config;
-pub(crate) use config::PortalConfig;
 use provider::Provider;
 
 /// This also bounds the calls under way.

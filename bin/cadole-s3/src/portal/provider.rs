@@ -12,8 +12,8 @@ use s3::portal::VerifiedToken;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::config::{PortalConfig, is_loopback, secure_url};
 use super::id_token::{Expected, IdToken};
+use crate::config::portal::{PortalConfig, is_loopback, secure_url};
 
 /// A key that the provider has withdrawn is accepted for at most this time.
 const KEYS_KEPT: Duration = Duration::from_secs(300);

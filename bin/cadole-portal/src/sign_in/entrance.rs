@@ -4,12 +4,12 @@ use maud::{Markup, html};
 use proto::wire::PortalProblem;
 
 use crate::failure::Failure;
-use crate::sign_in::Session;
+use crate::identity::Session;
 use crate::view::elements::{detail, name};
 use crate::view::layout::{Layout, sign_in_link};
+use crate::visit::Visit;
 use crate::web::fields::link;
 use crate::web::response::{Response, redirect};
-use crate::web::visit::Visit;
 
 /// Offers the sign-in, or leads to the person's tenants.
 pub(crate) fn home(visit: &Visit<'_>) -> Response {
@@ -104,7 +104,7 @@ fn explanation(visit: &Visit<'_>, failure: &Failure) -> Markup {
 }
 
 /// Explains a failure, and offers the next step.
-pub(super) fn advice(visit: &Visit<'_>, failure: &Failure, back: &str) -> Markup {
+pub(crate) fn advice(visit: &Visit<'_>, failure: &Failure, back: &str) -> Markup {
     let l = visit.language;
     html! {
         (explanation(visit, failure))

@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Instant;
 
+use daemon::proxies::Proxies;
 use env::Lock;
 use http::Response;
 use http::request::Parts;
@@ -17,12 +18,7 @@ use s3::{Caller, Code, Error};
 use s3s::Body;
 use tracing::{Level, field};
 
-use super::Proxies;
-use super::errors;
-use super::head::{Head, host_of};
-use super::routes::Route;
-use super::signature::key_of;
-use crate::{api, text};
+use crate::{text, xml};
 
 /// The status of a request whose connection ended before its response, as nginx logs it.
 const ABANDONED: u16 = 499;
@@ -39,7 +35,7 @@ const CLAIMED_START_BYTES: usize = 8;
 pub(crate) struct Record(Arc<Lock<Facts>>);
 
 /// Logs the request when it is dropped.
-pub(super) struct LogOnDrop(Record, Instant);
+pub(crate) struct LogOnDrop(Record, Instant);
 
 #[derive(Default)]
 struct Facts {
@@ -93,7 +89,7 @@ macro_rules! log_line {
 }
 
 impl Record {
-    pub(super) fn begin(id: &str, parts: &Parts, proxies: &Proxies) -> Self {
+    pub(crate) fn begin(id: &str, parts: &Parts, host: &str, proxies: &Proxies) -> Self {
         let peer = parts.extensions.get::<SocketAddr>().map(|peer| peer.ip().to_canonical());
         let client = peer.map(|peer| proxies.client(peer, &parts.headers));
         Self(Arc::new(Lock::new(Facts {
@@ -101,57 +97,52 @@ impl Record {
             client,
             proxy: peer.filter(|_| peer != client),
             method: clipped(parts.method.as_str(), NAME_BYTES_MAX),
-            host: clipped(&host_of(parts), NAME_BYTES_MAX),
+            host: clipped(host, NAME_BYTES_MAX),
             path: clipped(parts.uri.path(), 4 * KEY_BYTES_MAX),
             ..Facts::default()
         })))
     }
 
-    pub(super) fn log_on_drop(&self) -> LogOnDrop {
+    pub(crate) fn log_on_drop(&self) -> LogOnDrop {
         LogOnDrop(self.clone(), Instant::now())
     }
 
-    pub(super) fn client(&self) -> Option<IpAddr> {
+    pub(crate) fn client(&self) -> Option<IpAddr> {
         self.0.lock().client
     }
 
-    pub(super) fn note_head(&self, head: &Head) {
-        let mut facts = self.0.lock();
-        facts.unverified_key = key_of(head).as_deref().and_then(claimed);
-        (facts.bucket, facts.key) = (name(&head.bucket), object_key(&head.key));
-        facts.version_id = head.parameter("versionId").and_then(name);
-    }
-
-    pub(super) fn note_operation(&self, operation: &'static str) {
+    pub(crate) fn note_operation(&self, operation: &'static str) {
         self.0.lock().operation = Some(operation);
     }
 
-    pub(super) fn note_route(&self, route: &Route, head: &Head) {
-        let (operation, mut facts) = (route.operation(head), self.0.lock());
-        facts.operation = Some(operation);
-        if operation.contains("Copy")
-            && let Some(source) = head.header("x-amz-copy-source")
-            && let Some((bucket, key, version)) = api::split_source(&source)
-        {
-            (facts.source_bucket, facts.source_key) = (name(&bucket), object_key(&key));
-            facts.source_version_id = version.and_then(name);
-        }
+    pub(crate) fn note_target(&self, bucket: &str, version: Option<&str>) {
+        let mut facts = self.0.lock();
+        facts.bucket = name(bucket);
+        facts.version_id = version.and_then(name);
     }
 
-    pub(super) fn note_form(&self, access_key: Option<&str>, key: Option<&str>) {
+    pub(crate) fn note_source(&self, bucket: &str, key: &str, version: Option<&str>) {
+        let mut facts = self.0.lock();
+        facts.source_bucket = name(bucket);
+        facts.source_key = object_key(key);
+        facts.source_version_id = version.and_then(name);
+    }
+
+    /// Notes the access key and the object's key, as the head or a form gives them.
+    pub(crate) fn note_claim(&self, access_key: Option<&str>, key: Option<&str>) {
         let mut facts = self.0.lock();
         (facts.unverified_key, facts.key) = (access_key.and_then(claimed), key.and_then(object_key));
     }
 
     /// Notes the tenant of a public bucket. An access key of another tenant stays in the record.
-    pub(super) fn note_reader(&self, caller: &Caller) {
+    pub(crate) fn note_reader(&self, caller: &Caller) {
         let mut facts = self.0.lock();
         facts.tenant = Some(caller.tenant.to_string());
         facts.unverified_key = None;
     }
 
     /// Notes the holder of a verified signature.
-    pub(super) fn note_caller(&self, caller: &Caller) {
+    pub(crate) fn note_caller(&self, caller: &Caller) {
         let mut facts = self.0.lock();
         (facts.tenant, facts.access_key) = (Some(caller.tenant.to_string()), caller.key.clone());
         facts.unverified_key = None;
@@ -176,7 +167,7 @@ impl Record {
         }
     }
 
-    pub(super) fn note_response(&self, response: &Response<Body>) {
+    pub(crate) fn note_response(&self, response: &Response<Body>) {
         let (status, mut facts) = (response.status(), self.0.lock());
         let answered = |header: &str| text::header(response.headers(), header);
         facts.status = Some(status.as_u16());
@@ -184,10 +175,10 @@ impl Record {
         facts.source_version_id =
             facts.source_version_id.take().or_else(|| answered("x-amz-copy-source-version-id"));
         if status.as_u16() >= 400 {
-            facts.error = errors::element(response, "Code");
+            facts.error = xml::error_element(response, "Code");
         }
         if [500, 503].contains(&status.as_u16()) {
-            facts.reason = errors::element(response, "Message").map(|text| clipped(&text, KEY_BYTES_MAX));
+            facts.reason = xml::error_element(response, "Message").map(|text| clipped(&text, KEY_BYTES_MAX));
         }
     }
 

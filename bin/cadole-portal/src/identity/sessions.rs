@@ -32,7 +32,7 @@ pub(crate) struct Session {
 
 impl Session {
     /// `earlier` is the browser's last session. If it was the same person's, the forms in open tabs stay valid.
-    pub(super) fn new(account: Account, grant: PortalSignedIn, earlier: Option<&Self>) -> Self {
+    pub(crate) fn new(account: Account, grant: PortalSignedIn, earlier: Option<&Self>) -> Self {
         let earlier =
             earlier.filter(|it| !account.subject.is_empty() && it.account.subject == account.subject);
         Self {
@@ -74,7 +74,7 @@ pub(crate) struct Sessions(Mutex<BTreeMap<String, Arc<Session>>>);
 
 impl Sessions {
     /// Returns the id of the session. An account with too many sessions loses its oldest one.
-    pub(super) fn add(&self, session: Session) -> Result<String, PortalProblem> {
+    pub(crate) fn add(&self, session: Session) -> Result<String, PortalProblem> {
         let (id, now) = (secret::random(), Instant::now());
         let mut sessions = locked(&self.0);
         let kept = if sessions.len() < SESSIONS_MAX { REMEMBERED } else { Duration::ZERO };
@@ -97,7 +97,7 @@ impl Sessions {
     }
 
     /// The session with this id, even if it has ended.
-    pub(super) fn last(&self, id: &str) -> Option<Arc<Session>> {
+    pub(crate) fn last(&self, id: &str) -> Option<Arc<Session>> {
         locked(&self.0).get(&key(id)).cloned()
     }
 

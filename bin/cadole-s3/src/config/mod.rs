@@ -1,18 +1,20 @@
 //! The configuration file of a gateway.
 
+pub(crate) mod portal;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
 use daemon::config::{DEFAULT_LOG, Log, Monitor, machine, parse};
+use daemon::proxies::{Network, ProxyHeader};
 use os::CredentialPaths;
 use proto::{BucketName, ByteSize, ProfileName, check_address};
 use s3::{Limits, Settings};
 use s3s::host::SingleDomain;
 use serde::Deserialize;
 
-use crate::front::{Network, ProxyHeader};
-use crate::portal::{self, PortalConfig};
+use portal::PortalConfig;
 
 /// The format is TOML. An unknown key is an error. `docs/configuration.md` explains each key; a test compares the page with the code.
 #[derive(Clone, Debug, Deserialize)]
@@ -112,7 +114,6 @@ impl Config {
         machine::check_sockets(("listen", &self.listen), &self.monitor)?;
         self.metas.iter().try_for_each(|address| machine::check_peer("metas", address))?;
         machine::check_authority("authority", self.authority.as_deref(), &self.tls)?;
-        portal::check_on_machine(self)?;
         match &self.https {
             Some(https) => {
                 machine::check_https(("https.certificate", &https.certificate), ("https.key", &https.key))
@@ -180,7 +181,7 @@ mod tests {
 
     use super::*;
 
-    const PAGE: &str = include_str!("../../../docs/configuration.md");
+    const PAGE: &str = include_str!("../../../../docs/configuration.md");
     const GOOD: &str = "listen = \"127.0.0.1:9000\"\nmetas = [\"h:1\"]\nprofile = \"rs-4-2\"\nsealing_key = \"s3.key\"\n\
                         [tls]\nca = \"ca\"\ncertificate = \"c\"\nkey = \"k\"\n";
 

@@ -9,28 +9,28 @@ use proto::portal::FIELD_BYTES_MAX;
 use reqwest::Url;
 use serde::Deserialize;
 
-use crate::config::Config;
+use super::Config;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PortalConfig {
     pub(crate) listen: String,
-    pub(super) issuer: Option<String>,
-    pub(super) client_id: Option<String>,
-    pub(super) administrator_acr: Option<Vec<String>>,
+    pub(crate) issuer: Option<String>,
+    pub(crate) client_id: Option<String>,
+    pub(crate) administrator_acr: Option<Vec<String>>,
     #[serde(default)]
-    pub(super) administrator_claim: FactorClaim,
+    pub(crate) administrator_claim: FactorClaim,
     #[serde(default)]
-    pub(super) trusted_audiences: Vec<String>,
+    pub(crate) trusted_audiences: Vec<String>,
     pub(crate) provider_ca: Option<PathBuf>,
     #[serde(default)]
-    pub(super) development: bool,
+    pub(crate) development: bool,
 }
 
 /// The claim of an ID token that proves a second factor.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum FactorClaim {
+pub(crate) enum FactorClaim {
     #[default]
     Acr,
     /// The authentication contexts of Entra ID.
@@ -84,7 +84,7 @@ impl PortalConfig {
 }
 
 /// Parses the URL of a provider. Without TLS, anyone on the way could replace the provider's keys.
-pub(super) fn secure_url(text: &str) -> anyhow::Result<Url> {
+pub(crate) fn secure_url(text: &str) -> anyhow::Result<Url> {
     let url = Url::parse(text).with_context(|| format!("{text:?} is not a URL"))?;
     let is_local = url.scheme() == "http" && url.host_str().is_some_and(is_loopback);
     ensure!(
@@ -95,6 +95,6 @@ pub(super) fn secure_url(text: &str) -> anyhow::Result<Url> {
 }
 
 /// Other names do not count, because their addresses can change.
-pub(super) fn is_loopback(host: &str) -> bool {
+pub(crate) fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }

@@ -58,7 +58,7 @@ pub(crate) struct Account {
     /// It only shows the person which account is in use.
     pub(crate) email: Option<String>,
     /// The address that ends the session at the provider.
-    pub(super) sign_out_url: Option<String>,
+    pub(crate) sign_out_url: Option<String>,
 }
 
 /// The answer of the token endpoint. The type of `openidconnect` would refuse an ID token for the form of an unused claim.
@@ -92,7 +92,7 @@ impl Provider {
     }
 
     /// The address at which the browser signs in. It has no optional parameters, since ProConnect refuses unknown ones.
-    pub(super) async fn authorization_url(
+    pub(crate) async fn authorization_url(
         &self,
         attempt: &str,
         second_factor: bool,
@@ -133,7 +133,7 @@ impl Provider {
 
     /// Exchanges the code with which the browser returns, and returns the account and its ID token. `attempt` is the sign-in
     /// whose state the query has.
-    pub(super) async fn redeem(&self, attempt: &str, query: &Fields) -> anyhow::Result<(Account, String)> {
+    pub(crate) async fn redeem(&self, attempt: &str, query: &Fields) -> anyhow::Result<(Account, String)> {
         ensure!(!attempt.is_empty(), "the browser has no cookie of a sign-in with this state");
         ensure!(
             !query.has("iss") || query.get("iss") == self.config.issuer.as_str(),
@@ -224,7 +224,7 @@ impl Provider {
     }
 
     /// The address that ends the provider's session of a person whom the portal does not know, if the provider has one.
-    pub(super) async fn anonymous_sign_out_url(&self) -> anyhow::Result<Option<String>> {
+    pub(crate) async fn anonymous_sign_out_url(&self) -> anyhow::Result<Option<String>> {
         let discovered = self.discover(DISCOVERY_LIFETIME).await?;
         Ok(self.sign_out_url(&discovered, ("client_id", &self.config.client_id)))
     }
@@ -265,7 +265,7 @@ impl Provider {
     }
 }
 
-pub(super) fn state(attempt: &str) -> String {
+pub(crate) fn state(attempt: &str) -> String {
     secret::derive(attempt, "state")
 }
 

@@ -11,13 +11,13 @@ use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use proto::wire::PortalProblem;
 
-use super::cookie::Cookie;
-use super::fields::Fields;
-use super::secret;
 use crate::failure::Failure;
+use crate::identity::Session;
+use crate::language::Language;
 use crate::portal::Portal;
-use crate::sign_in::Session;
-use crate::view::Language;
+use crate::web::cookie::Cookie;
+use crate::web::fields::Fields;
+use crate::web::secret;
 
 const FORM_BYTES_MAX: usize = 16 << 10;
 const FORM_TIMEOUT: Duration = Duration::from_secs(10);
