@@ -175,7 +175,7 @@ fn still_valid(
     let lines: Vec<_> = ends.iter().map(|(serial, end)| format!("  {serial}  until {end}")).collect();
     format!(
         "\nthese earlier certificates of {holder} stay valid, unless they were revoked:\n{}\n\
-         to revoke them, once the new one is in use: clusterctl cert revoke-all {holder} --keep {}",
+         to revoke them, once the new one is in use: clusterctl cert revoke-all {holder} --older-than {}",
         lines.join("\n"),
         new.display()
     )
@@ -254,7 +254,7 @@ mod tests {
             ["41414141", "42424242", "43434343"].map(|serial| text(10).contains(serial)),
             [false, true, false]
         );
-        assert!(text(10).ends_with("clusterctl cert revoke-all tenant/a --keep new.crt"));
+        assert!(text(10).ends_with("clusterctl cert revoke-all tenant/a --older-than new.crt"));
         assert_eq!(text(11), "");
     }
 }

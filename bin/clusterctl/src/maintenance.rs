@@ -19,12 +19,12 @@ use crate::{Session, can_stop};
 pub(crate) enum Command {
     /// Announce that a node or a rack will be away, so that its slots are not rebuilt elsewhere. Exit status 5 if it cannot stop.
     ///
-    /// A second start gives a running maintenance a new end. Example: clusterctl maintenance start node 7 --for 4h
+    /// A second start gives a running maintenance a new end.
     Start {
         #[command(flatten)]
         of: Place,
         /// The time after which the maintenance ends by itself, at most 3d.
-        #[arg(long = "for", value_name = "TIME", value_parser = parse_period)]
+        #[arg(long = "for", value_name = "PERIOD", value_parser = parse_period)]
         lasts: Period,
         /// A note for other operators.
         #[arg(long, default_value = "", hide_default_value = true)]

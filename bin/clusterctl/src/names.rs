@@ -27,12 +27,12 @@ pub(crate) async fn create_tenant(session: &Session, name: &TenantName) -> anyho
             if keys.removed_ms == 0 { String::new() } else { format!(" at {}", exact_time(keys.removed_ms)) };
         note(&format!(
             "an earlier tenant {name} was removed{when}. This one gets neither its data nor its keys. If it is the same customer, take \
-             its data back: clusterctl restore {name} --as-of TIME"
+             its data back: clusterctl tenant restore {name} --as-of TIME"
         ));
     }
     session.format.print(&tenant_json(&tenant), || {
         format!(
-            "tenant {name} exists; its services need a certificate: cadoled ca issue --role tenant --id {name}"
+            "tenant {name} is ready; its services need a certificate: cadoled ca issue --role tenant --id {name}"
         )
     });
     Ok(())
@@ -44,7 +44,7 @@ pub(crate) async fn create_tenant(session: &Session, name: &TenantName) -> anyho
 ///
 /// When no metadata server answers.
 pub(crate) async fn list_tenants(session: &Session) -> anyhow::Result<()> {
-    let tenants = session.admin().await?.tenants().await?;
+    let tenants = selected_tenants(session, &session.admin().await?).await?;
     session.format.print(&tenants.iter().map(tenant_json).collect::<Value>(), || {
         let row = |t: &wire::Tenant| {
             let cells = vec![
@@ -64,6 +64,22 @@ pub(crate) async fn list_tenants(session: &Session) -> anyhow::Result<()> {
         table(&header, &[1, 2, 3, 6, 7, 8], tenants.iter().map(row).collect())
     });
     Ok(())
+}
+
+/// All tenants, or the one that `--tenant` names.
+pub(crate) async fn selected_tenants(
+    session: &Session,
+    admin: &client::Admin<os::Host>,
+) -> anyhow::Result<Vec<wire::Tenant>> {
+    let mut tenants = admin.tenants().await?;
+    if let Some(only) = &session.tenant {
+        tenants.retain(|tenant| tenant.name == only.as_str());
+        anyhow::ensure!(
+            !tenants.is_empty(),
+            proto::Failure::new(proto::ErrorCode::NoSuchTenant, format!("there is no tenant {only}"))
+        );
+    }
+    Ok(tenants)
 }
 
 fn tenant_json(t: &wire::Tenant) -> Value {
@@ -87,7 +103,7 @@ pub(crate) async fn create_bucket(
     let bucket = session.tenant().await?.create_bucket(name, profile).await?;
     session
         .format
-        .print(&bucket_json(&bucket), || format!("bucket {name} exists, with profile {}", bucket.profile));
+        .print(&bucket_json(&bucket), || format!("bucket {name} is ready, with profile {}", bucket.profile));
     Ok(())
 }
 

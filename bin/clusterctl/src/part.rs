@@ -14,8 +14,8 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Once, TryLockError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, Once};
 use std::thread;
 use std::time::Duration;
 
@@ -23,15 +23,14 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
-use signal_hook::{flag, low_level};
+use signal_hook::low_level;
 
 /// The beginning and the end of temporary names. The process id and a number are between them.
 const PREFIX: &str = ".cadole-";
 const SUFFIX: &str = ".part";
 
-/// The longest time that the end of the process is delayed for a thread that creates or removes a file.
-const BUSY_MAX: Duration = Duration::from_secs(1);
-const BUSY_PAUSE: Duration = Duration::from_millis(10);
+/// The process ends this long after a signal, even if the file system hangs.
+const REMOVAL_MAX: Duration = Duration::from_secs(3);
 
 /// The temporary names in use. A name is in this set as long as its file exists.
 static PARTS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
@@ -139,30 +138,19 @@ fn remove_on_signals() {
     let mut watched = vec![SIGHUP, SIGINT, SIGTERM];
     watched.retain(|signal| !is_ignored(*signal));
     let Ok(mut signals) = Signals::new(&watched) else { return };
-    let is_ending = Arc::new(AtomicBool::new(false));
-    for signal in watched {
-        // A second signal ends the process at once, since the file system may hang. The order of these two lines matters.
-        let _ = flag::register_conditional_default(signal, is_ending.clone());
-        let _ = flag::register(signal, is_ending.clone());
-    }
     thread::spawn(move || {
+        // Further signals have no effect: `timeout` sends its signal twice.
         let Some(signal) = signals.forever().next() else { return };
-        let mut attempts_left = BUSY_MAX.as_millis() / BUSY_PAUSE.as_millis();
-        // The lock is held until the process ends, so no other thread creates a file from now on.
-        let parts = loop {
-            match PARTS.try_lock() {
-                Ok(parts) => break Some(parts),
-                Err(TryLockError::Poisoned(poisoned)) => break Some(poisoned.into_inner()),
-                Err(TryLockError::WouldBlock) if attempts_left == 0 => break None,
-                Err(TryLockError::WouldBlock) => thread::sleep(BUSY_PAUSE),
-            }
-            attempts_left -= 1;
-        };
-        for part in parts.iter().flat_map(|parts| parts.iter()) {
-            let _ = fs::remove_file(part);
-        }
         // The parent process sees that the signal ended this process.
-        let _ = low_level::emulate_default_handler(signal);
+        let end = move || drop(low_level::emulate_default_handler(signal));
+        thread::spawn(move || {
+            // The lock is held until the process ends, so no other thread creates a file from now on.
+            let parts = parts();
+            parts.iter().for_each(|part| drop(fs::remove_file(part)));
+            end();
+        });
+        thread::sleep(REMOVAL_MAX);
+        end();
     });
 }
 
@@ -187,13 +175,17 @@ mod tests {
     /// Set for the child process of [`signals_leave_nothing`]: the directory for its file.
     const CHILD: &str = "CADOLE_TEST_PART";
 
-    /// A process that a signal ends leaves no file, and its parent sees that the signal ended it. A process that ignores the
+    /// A process that gets a signal twice leaves no file, and its parent sees that the signal ended it. A process that ignores the
     /// signal continues.
     #[test]
     fn signals_leave_nothing() {
         if let Some(directory) = std::env::var_os(CHILD) {
             let (_file, _part) = create(Path::new(&directory), 0o666).expect("made");
+            // Another file is being created while the signals arrive.
+            let busy = parts();
             eprintln!("ready");
+            thread::sleep(Duration::from_millis(200));
+            drop(busy);
             thread::sleep(Duration::from_secs(60));
             return;
         }
@@ -219,9 +211,8 @@ mod tests {
             assert_eq!(fs::read_dir(dir.path()).expect("read").count(), 1);
             let pid = Pid::from_child(&child);
             kill_process(pid, signal).expect("sent");
-            if !ignored.is_empty() {
-                kill_process(pid, ended_by).expect("sent");
-            }
+            thread::sleep(Duration::from_millis(20));
+            kill_process(pid, ended_by).expect("sent");
             let status = child.wait().expect("ended");
             assert_eq!(status.signal(), Some(ended_by.as_raw()), "{status}");
             assert_eq!(fs::read_dir(dir.path()).expect("read").count(), 0, "{signal:?}");

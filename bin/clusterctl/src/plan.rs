@@ -16,20 +16,15 @@ use crate::output::{Format, line, table};
 use crate::profile::DomainName;
 use crate::task::Rate;
 
-pub(crate) const EXAMPLES: &str = "\
-With --data, --objects, --racks and --disk, no cluster is needed. Otherwise the plan starts from the configured cluster.
-Exit status 1 if no compared profile meets the wish.
-
-Examples:
-  clusterctl plan --data 1.8PB --objects 1e8 --racks 6 --disk 20TB
-  clusterctl plan --growth 15 --racks 6 --profile rs-8-4,rs-14-4
-  clusterctl plan --disk-price 400 --node-price 5000 --html fr";
+pub(crate) const NOTES: &str = "\
+With --data, --objects, --racks and --disk-size, no cluster is needed. Otherwise the plan starts from the configured cluster.
+Exit status 1 if no compared profile meets the wish.";
 
 /// The wish.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The profiles to compare. Default: rs-4-2, rs-8-3, rs-8-4, rs-14-4 and rs-20-4. Those that the cluster uses are added.
-    #[arg(long, value_name = "rs-K-M", value_delimiter = ',', value_parser = planner::profile_named)]
+    /// The profiles to compare, as rs-K-M. Default: rs-4-2, rs-8-3, rs-8-4, rs-14-4 and rs-20-4. Those that the cluster uses are added.
+    #[arg(long, value_delimiter = ',', value_parser = planner::profile_named)]
     profile: Vec<Profile>,
     /// The accepted probability that any data is lost in a year. Default: 1e-6.
     #[arg(long, value_name = "PROBABILITY", value_parser = number)]
@@ -52,7 +47,7 @@ struct DemandOptions {
     #[arg(long, value_name = "SIZE")]
     data: Option<ByteSize>,
     /// Today's number of objects and older versions, such as 1e8.
-    #[arg(long, value_name = "NUMBER", value_parser = count)]
+    #[arg(long, value_name = "COUNT", value_parser = count)]
     objects: Option<u64>,
     /// The share of the objects with at most 4 KiB, which lie in the metadata. Default: 0.
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
@@ -81,7 +76,7 @@ struct HardwareOptions {
     #[arg(long)]
     racks: Option<u32>,
     /// The capacity of a disk.
-    #[arg(long, value_name = "SIZE")]
+    #[arg(long = "disk-size", alias = "disk", value_name = "SIZE")]
     disk: Option<ByteSize>,
     /// The most disks of a node. Default: 12.
     #[arg(long)]
@@ -210,7 +205,7 @@ impl Arguments {
             ("--data", self.demand.data.is_none()),
             ("--objects", self.demand.objects.is_none()),
             ("--racks", self.hardware.racks.is_none()),
-            ("--disk", self.hardware.disk.is_none()),
+            ("--disk-size", self.hardware.disk.is_none()),
         ];
         options.into_iter().filter_map(|(name, is_missing)| is_missing.then_some(name)).collect()
     }

@@ -23,17 +23,16 @@ use crate::task::say;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Invite a person, and print a code that works once, for 7 days. The code cannot be shown again.
-    #[command(
-        after_help = "Example:\n  clusterctl portal invite dijon 'Camille Martin' --role administrator --url https://portal.example.org"
-    )]
     Invite(Invite),
     /// List the members, the open invitations, and the access keys that were made in the portal.
+    #[command(alias = "ls")]
     Members {
         /// Only this tenant.
         #[arg(value_name = "TENANT")]
         of: Option<TenantName>,
     },
     /// Remove a member or an invitation at once. The member's open invitations end, too; access keys stay.
+    #[command(alias = "rm")]
     Remove {
         /// Name of the tenant.
         #[arg(value_name = "TENANT")]
@@ -42,9 +41,6 @@ pub(crate) enum Command {
         id: String,
     },
     /// End all sessions, and remove the members, invitations and access keys that the portal has gained since a time.
-    #[command(
-        after_help = "Example:\n  clusterctl portal revoke --since 2026-12-20T00:00:00+01:00 --dry-run"
-    )]
     Revoke(Revoke),
 }
 

@@ -19,7 +19,7 @@ pub(crate) enum Command {
         /// Name of the profile.
         name: ProfileName,
         /// The new failure domain.
-        #[arg(long)]
+        #[arg(long, value_name = "DOMAIN")]
         failure_domain: DomainName,
         /// Only show how many groups would move.
         #[arg(long)]
@@ -154,10 +154,10 @@ pub(crate) struct NewProfile {
     #[arg(long, default_value_t = 0)]
     local_groups: u32,
     /// Bytes of a shard: a multiple of 64KiB.
-    #[arg(long, default_value = "1MiB")]
+    #[arg(long = "shard-size", alias = "shard", value_name = "SIZE", default_value = "1MiB")]
     shard: ByteSize,
     /// The failure domain. At most m slots of a group are placed in one failure domain.
-    #[arg(long, default_value = "rack")]
+    #[arg(long, value_name = "DOMAIN", default_value = "rack")]
     failure_domain: DomainName,
     /// Refuse puts, instead of storing objects below policy, while a failure domain is down.
     #[arg(long)]
@@ -195,7 +195,7 @@ async fn create_profile(session: &Session, new: &NewProfile) -> anyhow::Result<(
         m: new.m,
         local_groups: new.local_groups,
         shard_bytes: u32::try_from(new.shard.0)
-            .with_context(|| format!("--shard {} is too large: the default is 1MiB", new.shard))?,
+            .with_context(|| format!("--shard-size {} is too large: the default is 1MiB", new.shard))?,
         failure_domain: wire::Domain::from(new.failure_domain).into(),
         refuse_below_policy: new.refuse_below_policy,
         ..Default::default()
@@ -207,7 +207,7 @@ async fn create_profile(session: &Session, new: &NewProfile) -> anyhow::Result<(
     }
     let profile = made.profile.unwrap_or_default();
     session.format.print(&profile_json(&profile), || {
-        format!("profile {} exists, with {}", profile.name, count(made.groups.into(), "group"))
+        format!("profile {} is ready, with {}", profile.name, count(made.groups.into(), "group"))
     });
     Ok(())
 }

@@ -19,7 +19,7 @@ pub(crate) struct RateLimits {
     #[arg(long, value_name = "COUNT")]
     requests: Option<Limit<NonZeroU64>>,
     /// The maximum number of bytes per second, uploads and downloads together: 50MB, or none.
-    #[arg(long, value_name = "SIZE")]
+    #[arg(long = "bytes-per-second", alias = "bytes", value_name = "SIZE")]
     bytes: Option<Limit<Rate>>,
 }
 

@@ -10,7 +10,7 @@ use env::Rng;
 use os::rng::OsRng;
 use proto::text::hex;
 
-use crate::offline::new_file::parent;
+use crate::new_file::parent;
 
 /// Writes 32 random bytes as hexadecimal digits into a new file, which only its owner can read.
 ///

@@ -88,7 +88,7 @@ fn to_text(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems
         (
             "deleted",
             format!(
-                "{}, {}, kept for `clusterctl undelete`",
+                "{}, {}, kept for `clusterctl object undelete`",
                 count(kept.deleted_versions, "version"),
                 size(kept.deleted_bytes)
             ),

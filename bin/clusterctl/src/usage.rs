@@ -18,6 +18,7 @@ const NEARLY_FULL: u64 = 90;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Show the buckets of this tenant instead of all tenants.
+    #[arg(value_name = "TENANT")]
     name: Option<TenantName>,
     /// Show the buckets of all tenants.
     #[arg(long, conflicts_with = "name")]
@@ -314,7 +315,7 @@ pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Re
         let tenants = match &arguments.name {
             Some(name) => vec![name.clone()],
             None => {
-                let tenants = cluster.admin().tenants().await?;
+                let tenants = crate::names::selected_tenants(session, &cluster.admin()).await?;
                 tenants.into_iter().map(|tenant| tenant.name.parse()).collect::<Result<_, _>>()?
             }
         };
@@ -323,7 +324,12 @@ pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Re
             all.extend(buckets.into_iter().map(|bucket| Usage::of_bucket(&tenant, bucket)));
         }
     } else {
-        all.extend(cluster.admin().tenants().await?.into_iter().map(Usage::of_tenant));
+        all.extend(
+            crate::names::selected_tenants(session, &cluster.admin())
+                .await?
+                .into_iter()
+                .map(Usage::of_tenant),
+        );
     }
     if arguments.csv {
         let header = "tenant,bucket,objects,bytes,older_versions,older_bytes,upload_bytes,total_objects,total_bytes,\

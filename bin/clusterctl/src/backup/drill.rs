@@ -36,7 +36,7 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     ring: OptionalRing,
     /// The number of objects to read from the storage nodes.
-    #[arg(long, value_name = "OBJECTS", default_value_t = 100)]
+    #[arg(long, value_name = "COUNT", default_value_t = 100)]
     sample: u64,
     /// A directory with space for the restored metadata, which is removed afterwards.
     #[arg(long, value_name = "DIR", default_value = "/var/tmp")]

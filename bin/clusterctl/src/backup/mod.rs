@@ -1,4 +1,4 @@
-//! `clusterctl meta backup`, `restore`, `recover` and `drill`, and `clusterctl salvage`.
+//! `clusterctl meta backup`, `restore`, `recover` and `drill`, and `clusterctl meta salvage`.
 
 mod discarded;
 mod drill;
@@ -42,6 +42,8 @@ pub(crate) enum Command {
     Restore(restore::FromBackup),
     /// Recover from the only metadata server that still has data. Run this on its host, while it is stopped.
     Recover(restore::Server),
+    /// After a restore of the metadata, take back the objects that were put or recoded since the backup. Shows the plan, and asks.
+    Salvage(salvage::Arguments),
 }
 
 pub(crate) const KEY_FILE: &str = "/etc/cadole/backup.key";
@@ -63,10 +65,10 @@ pub(crate) struct Backup {
     #[command(flatten)]
     key: KeyFile,
     /// Make a full backup if the last one is this old. 0s always makes one.
-    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_period)]
+    #[arg(long, value_name = "PERIOD", default_value = "1d", value_parser = parse_period)]
     full_every: Period,
     /// Keep the backups that are needed to restore any state within this period, and remove the others.
-    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = parse_period)]
+    #[arg(long, value_name = "PERIOD", default_value = "7d", value_parser = parse_period)]
     keep: Period,
     /// Do not ask.
     #[arg(long, short)]
@@ -80,11 +82,15 @@ pub(crate) struct Backup {
 /// When the cluster refuses, a file cannot be used, or a drill fails.
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<std::process::ExitCode> {
     match command {
-        Command::BackupKey { file } => make_key(session, &file)?,
+        Command::BackupKey { file } => {
+            crate::cli::refuse_verb(&file)?;
+            make_key(session, &file)?;
+        }
         Command::Backup(arguments) => back_up(session, &arguments).await?,
         Command::Drill(arguments) => return drill::run(session, &arguments).await,
         Command::Restore(arguments) => restore::restore(session, &arguments).await?,
         Command::Recover(arguments) => restore::recover(session, &arguments).await?,
+        Command::Salvage(arguments) => return salvage::run(session, arguments).await,
     }
     Ok(std::process::ExitCode::SUCCESS)
 }

@@ -14,7 +14,7 @@ use os::Host;
 use proto::ObjectKey;
 use tokio::io::AsyncReadExt;
 
-use crate::offline::new_file::{NewFile, parent};
+use crate::new_file::{NewFile, parent};
 use crate::{Session, object, progress};
 
 /// Bytes of one read.

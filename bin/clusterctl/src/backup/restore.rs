@@ -22,7 +22,7 @@ use serde_json::json;
 use super::place::Chain;
 use super::removals::Removals;
 use super::{KeyFile, discarded};
-use crate::offline::new_file::parent;
+use crate::new_file::parent;
 use crate::output::{Format, count, line, size};
 use crate::question::ask;
 use crate::status::time;
@@ -165,6 +165,7 @@ impl Server {
     ) -> anyhow::Result<()> {
         let (members, state) = (restore.members(&self.members)?, restore.replica()?);
         let discarded = restore.discarded()?;
+        let last_entry = restore.next_index()?.saturating_sub(1);
         let time_ms = time_ms.unwrap_or_else(|| state.read_memory(|state| state.cluster_time().as_millis()));
         let totals = state.read_memory(|state| state.totals().clone());
         let caller = Caller::new(host.clone(), Local::new());
@@ -177,6 +178,7 @@ impl Server {
             members.iter().map(|member| format!("{}={}", member.id, member.address)).collect();
         if session.format == Format::Text {
             line(&plan(&totals, time_ms, &listed, &losses));
+            line(&format!("log      up to entry {last_entry}"));
             for text in removals.text() {
                 line(&text);
             }
@@ -201,7 +203,7 @@ impl Server {
             "cluster_id": hex(&totals.cluster_id), "time_ms": time_ms, "objects": totals.objects, "members": listed,
             "extents_lost": losses.extents, "bytes_lost": losses.bytes, "map_changed": losses.has_map_changed,
             "silent_nodes": losses.silent_nodes, "groups_unknown": losses.groups_unknown, "extents_recoded": losses.recoded,
-            "done": !self.dry_run,
+            "done": !self.dry_run, "last_entry": last_entry,
             "discarded": discarded.as_ref().map(discarded::json), "removals": removals.json(),
             "public_buckets": Vec::from_iter(public.iter().map(|(tenant, bucket)| {
                 json!({ "tenant": tenant, "bucket": bucket.name, "public": crate::public::to_json(bucket) })
@@ -211,7 +213,7 @@ impl Server {
             true => "nothing was changed".to_owned(),
             false => format!(
                 "meta-{id} has this state now. Next:\n  systemctl start cadole-meta\n  systemctl restart cadole-node    # on each storage \
-                 node\n  clusterctl salvage               # takes back the objects that were put or recoded since\n  clusterctl scrub start"
+                 node\n  clusterctl meta salvage          # takes back the objects that were put or recoded since\n  clusterctl scrub start"
             ),
         });
         Ok(())
@@ -225,9 +227,9 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
         format!("members  {}", members.join(" ")),
         "lost     every later change: puts, deletes, locks, access keys, revocations, removals of tenants and audit log records".to_owned(),
         match losses.extents {
-            0 => "         the groups of this state have no extent that it lacks; objects of up to 4 KiB leave no trace there".to_owned(),
+            0 => "         no newer extent was found in the groups that this state knows; objects of up to 4 KiB leave no trace there".to_owned(),
             extents => format!(
-                "         the disks have {} with about {} that this state lacks; for 7 days, `clusterctl salvage` can take them back",
+                "         the disks have {} with about {} that this state lacks; for 7 days, `clusterctl meta salvage` can take them back",
                 count(extents, "extent"),
                 size(losses.bytes)
             ),
@@ -242,8 +244,8 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
     // The state does not know the groups of a newer profile, so their extents are not counted.
     if losses.recoded > 0 || losses.has_map_changed {
         lines.push(format!(
-            "recoded  {} in the groups of this state, and any number in newer ones. If data was recoded and this backup is older than those that `meta backup` \
-             keeps, `clusterctl salvage` has to rebuild that data within 7 days: see \"Backups\" in docs/recode.md",
+            "recoded  {} in the groups that this state knows; newer groups are not counted. If data was recoded and this backup is older than those that `meta backup` \
+             keeps, `clusterctl meta salvage` has to rebuild that data within 7 days: see \"Backups\" in docs/recode.md",
             count(losses.recoded, "extent")
         ));
     }

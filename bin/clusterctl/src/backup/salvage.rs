@@ -1,4 +1,4 @@
-//! `clusterctl salvage`.
+//! `clusterctl meta salvage`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -36,7 +36,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value = "")]
     prefix: String,
     /// Only puts that began before this time, such as the start of an attack.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long = "until", alias = "before", value_name = "TIME", value_parser = parse_time)]
     before: Option<Timestamp>,
     /// Also take back objects whose end is unknown. They may be cut short.
     #[arg(long)]

@@ -52,7 +52,7 @@ pub(crate) struct Arguments {
     /// Size of each object, for example 0, 4KiB or 256MiB. Default: 4MiB; for list and delete 4KiB.
     #[arg(long)]
     size: Option<ByteSize>,
-    /// Number of operations in flight. With --rate, this is the maximum.
+    /// Number of operations in flight. With --per-second, this is the maximum.
     #[arg(long, short, value_name = "COUNT", default_value_t = 16, value_parser = value_parser!(u32).range(1..=4096))]
     concurrency: u32,
     /// Begin no operation after this time. Default: 10; for delete and with --operations, no limit.
@@ -63,7 +63,7 @@ pub(crate) struct Arguments {
     operations: Option<u64>,
     /// Begin this number of operations per second, however fast the cluster answers. The latency of an operation then counts
     /// from the time at which it was due.
-    #[arg(long, value_name = "PER_SECOND", value_parser = value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long = "per-second", alias = "rate", value_name = "COUNT", value_parser = value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
     /// Percentage of gets in the workload mixed. Default: 70.
     #[arg(long, value_name = "PERCENT", value_parser = value_parser!(u64).range(0..=100))]
@@ -82,7 +82,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     verify: bool,
     /// Keep the objects and their bucket after the measurement.
-    #[arg(long)]
+    #[arg(long = "keep-objects", alias = "keep")]
     pub(super) keep: bool,
     /// Write a chart of latency and throughput over time to this SVG file.
     #[arg(long, value_name = "FILE")]
@@ -212,7 +212,7 @@ mod tests {
     fn nonsense_is_refused() {
         for (line, named) in [
             ("put --concurrency 0", "--concurrency"),
-            ("put --rate 0", "--rate"),
+            ("put --per-second 0", "--per-second"),
             ("put --duration 0", "--duration"),
             ("put --operations 0", "--operations"),
             ("put --size 4XB", "4XB"),
@@ -231,19 +231,18 @@ mod tests {
         }
     }
 
-    /// `docs/clusterctl.md` names every workload, and no option that does not exist.
+    /// `docs/measure.md` names every workload, and no option that does not exist.
     #[test]
     fn the_page_is_right() {
-        let page = include_str!("../../../../docs/clusterctl.md");
-        let section = page.split("\n## ").find(|section| section.starts_with("Measure the cluster"));
-        let words = section.expect("a section").split(|c: char| !c.is_ascii_alphabetic() && c != '-');
+        let page = include_str!("../../../../docs/measure.md");
+        let words = page.split(|c: char| !c.is_ascii_alphabetic() && c != '-');
         let named: Vec<&str> =
             words.filter_map(|word| word.strip_prefix("--")).filter(|word| *word != "-").collect();
         let command = Line::command();
         let known: Vec<&str> = command.get_arguments().filter_map(|known| known.get_long()).collect();
         assert!(named.len() > 5 && named.iter().all(|name| known.contains(name)), "{named:?}, {known:?}");
         for workload in Workload::value_variants() {
-            assert!(section.is_some_and(|section| section.contains(&format!("`{workload}`"))), "{workload}");
+            assert!(page.contains(&format!("`{workload}`")), "{workload}");
         }
     }
 }

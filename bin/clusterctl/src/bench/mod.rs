@@ -21,12 +21,8 @@ mod target;
 mod timeline;
 mod usage;
 
-use std::io::Write;
-use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
-
-use anyhow::Context;
 
 pub(crate) use arguments::Arguments;
 use arguments::Plan;
@@ -39,7 +35,6 @@ use usage::Usage;
 
 use crate::Session;
 use crate::output::{Format, complain, note};
-use crate::part;
 use crate::progress::{counter, spinner};
 
 /// Measures, deletes the objects, and prints the result. The exit status is 1 when operations failed, when a signal interrupted
@@ -125,20 +120,11 @@ async fn measure(
 fn tell(session: &Session, arguments: &Arguments, report: &Report<'_>) -> anyhow::Result<ExitCode> {
     session.format.print(&report.to_json(), || report.to_text());
     if let Some(path) = &arguments.plot {
-        write(path, &plot::draw(&report.title(), &report.points()))?;
+        crate::new_file::replace(path, plot::draw(&report.title(), &report.points()).as_bytes(), 0o666)?;
     }
     let Some(error) = report.error() else { return Ok(ExitCode::SUCCESS) };
     if session.format == Format::Text {
         note(&format!("clusterctl: {error}"));
     }
     Ok(ExitCode::FAILURE)
-}
-
-fn write(path: &Path, text: &str) -> anyhow::Result<()> {
-    let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
-    let written = part::create(directory.unwrap_or(Path::new(".")), 0o666).and_then(|(mut file, part)| {
-        file.write_all(text.as_bytes())?;
-        part.replace(path)
-    });
-    written.with_context(|| format!("cannot write {}", path.display()))
 }

@@ -174,7 +174,7 @@ impl Report<'_> {
             };
             remarks.push(format!(
                 "the cluster did not keep up with the rate: operations began late{not_begun}. Latencies count from the time at \
-                 which an operation was due, so they mainly show how long the measurement ran. Lower --rate, or raise \
+                 which an operation was due, so they mainly show how long the measurement ran. Lower --per-second, or raise \
                  --concurrency"
             ));
         }

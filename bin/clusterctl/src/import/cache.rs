@@ -1,6 +1,5 @@
 //! Keeps the checkpoints of large versions in the user's cache, one file for each.
 
-use std::io::Write;
 use std::path::PathBuf;
 
 use import::Checkpoints;
@@ -29,11 +28,8 @@ fn file(id: &[u8]) -> Option<PathBuf> {
     Some(cache.or_else(|| Some(std::env::home_dir()?.join(".cache")))?.join("cadole/import").join(hex(id)))
 }
 
-/// Only the user can read a temporary file, and it keeps that mode.
 fn write(id: &[u8], checkpoint: &[u8]) -> Option<()> {
     let file = file(id)?;
     std::fs::create_dir_all(file.parent()?).ok()?;
-    let mut new = tempfile::NamedTempFile::new_in(file.parent()?).ok()?;
-    new.write_all(checkpoint).ok()?;
-    new.persist(file).ok().map(drop)
+    crate::new_file::replace(&file, checkpoint, 0o600).ok()
 }

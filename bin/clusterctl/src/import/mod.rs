@@ -34,13 +34,13 @@ type Import = import::Import<os::Host, Remote>;
 const WATCH: Duration = Duration::from_millis(250);
 /// Without a terminal, the progress is printed at this interval.
 const LOG_EVERY: Duration = Duration::from_secs(60);
-const EXAMPLES: &str = "The file:\n  endpoint = \"https://minio.example:9000\"\n  access_key = \"...\"\n  secret_key = \"...\"\n\n\
-                        Example:\n  clusterctl --tenant dijon import s3 old.toml share --versions";
+const FILE_EXAMPLE: &str =
+    "The file:\n  endpoint = \"https://minio.example:9000\"\n  access_key = \"...\"\n  secret_key = \"...\"";
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Copy a bucket from an S3 store until nothing changes, and compare both sides. Shows the plan, and asks.
-    #[command(after_help = EXAMPLES)]
+    #[command(after_help = FILE_EXAMPLE)]
     S3(Arguments),
 }
 

@@ -1,4 +1,4 @@
-//! `clusterctl freeze` and `clusterctl thaw`.
+//! `clusterctl tenant freeze` and `clusterctl tenant thaw`.
 
 use client::Cluster;
 use os::Host;
@@ -30,10 +30,10 @@ pub(crate) async fn freeze(session: &Session, tenants: &Tenants) -> anyhow::Resu
         let effect = "reads go on, writes and deletes are refused, and nothing expires or is purged";
         match name {
             Some(name) => format!(
-                "tenant {name} is frozen: {effect}\nto see what has changed: clusterctl incident {name}\n\
-                 to end the freeze: clusterctl thaw {name}"
+                "tenant {name} is frozen: {effect}\nto see what has changed: clusterctl tenant incident {name}\n\
+                 to end the freeze: clusterctl tenant thaw {name}"
             ),
-            None => format!("all tenants are frozen: {effect}\nto end the freeze: clusterctl thaw --all"),
+            None => format!("all tenants are frozen: {effect}\nto end the freeze: clusterctl tenant thaw --all"),
         }
     });
     Ok(())
@@ -77,7 +77,9 @@ pub(crate) async fn thaw(session: &Session, tenants: &Tenants) -> anyhow::Result
         }
     });
     for wire::Ledger { tenant, .. } in ledgers.iter().filter(|it| it.frozen.is_none() && it.alarm.is_some()) {
-        note(&format!("the alarm of tenant {tenant} stays; to end it: clusterctl incident {tenant} --close"));
+        note(&format!(
+            "the alarm of tenant {tenant} stays; to end it: clusterctl tenant incident {tenant} --close"
+        ));
     }
     Ok(())
 }

@@ -169,7 +169,7 @@ pub(crate) async fn alarm(session: &Session, name: &TenantName, percent: Option<
                 )
             },
         );
-        let raised = ledger.alarm.map(|_| format!("\nthe alarm is raised now: clusterctl incident {name}"));
+        let raised = ledger.alarm.map(|_| format!("\nthe alarm is raised now: clusterctl tenant incident {name}"));
         format!("{rule}\nin the last 24 hours, it lost {}{}", quantity_text(lost), raised.unwrap_or_default())
     });
     Ok(())

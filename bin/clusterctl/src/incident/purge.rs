@@ -1,4 +1,4 @@
-//! `clusterctl purge`: ends the grace period of one tenant's deleted versions.
+//! `clusterctl tenant purge`: ends the grace period of one tenant's deleted versions.
 
 use anyhow::{bail, ensure};
 use proto::wire::change_request::Change;
@@ -14,10 +14,6 @@ use crate::protect::parse_time;
 use crate::question::ask;
 use crate::status::time;
 use crate::task::say;
-
-pub(crate) const EXAMPLES: &str = "Examples:
-  clusterctl purge dijon --dry-run
-  clusterctl purge dijon --until 2026-12-20T00:00:00+01:00";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -53,7 +49,8 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         return Ok(());
     }
     if ledger.frozen.is_some() {
-        let text = format!("tenant {name} is frozen, so nothing is purged before `clusterctl thaw {name}`");
+        let text =
+            format!("tenant {name} is frozen, so nothing is purged before `clusterctl tenant thaw {name}`");
         bail!(Failure::new(ErrorCode::Locked, text));
     }
     say(session, &text);
@@ -106,7 +103,7 @@ fn plan_text(ledger: &wire::Ledger, until_ms: u64, plan: &wire::PlanPurgeReply) 
     }
     if ledger.alarm.as_ref().is_some_and(|alarm| alarm.began_ms <= until_ms) {
         let text = format!(
-            "the alarm is raised, and these may be the only good copies; first: clusterctl incident {tenant}"
+            "the alarm is raised, and these may be the only good copies; first: clusterctl tenant incident {tenant}"
         );
         lines.push(labelled("warning", &text));
     }

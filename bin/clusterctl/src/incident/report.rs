@@ -1,4 +1,4 @@
-//! `clusterctl incident`: the changes of a tenant since a time, and who made them.
+//! `clusterctl tenant incident`: the changes of a tenant since a time, and who made them.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,6 @@ use crate::protect::parse_time;
 use crate::s3::{key_json, key_table};
 use crate::status::time;
 
-pub(crate) const EXAMPLES: &str = "Examples:
-  clusterctl incident dijon
-  clusterctl incident dijon --since 2026-12-24T18:00:00+01:00
-  clusterctl incident dijon --close";
 /// An intruder may change settings long before the first deletion. The report looks back this far for such changes.
 pub(super) const LOOK_BACK_MS: u64 = 7 * DAY_MS;
 /// Events in one table of the text. JSON has all.
@@ -58,8 +54,8 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         session.format.print(
             &json!({ "tenant": name.as_str(), "closed": had_alarm, "frozen": is_frozen }),
             || {
-                let frozen =
-                    is_frozen.then(|| format!("\nit is still frozen; to end that: clusterctl thaw {name}"));
+                let frozen = is_frozen
+                    .then(|| format!("\nit is still frozen; to end that: clusterctl tenant thaw {name}"));
                 let alarm = if had_alarm { "has no alarm any more" } else { "had no alarm" };
                 format!("tenant {name} {alarm}, and its losses count from zero{}", frozen.unwrap_or_default())
             },
@@ -139,7 +135,7 @@ impl Report {
     }
 
     fn restore_command(&self, time_ms: u64) -> String {
-        format!("clusterctl restore {} --as-of {}", self.ledger.tenant, exact_time(time_ms))
+        format!("clusterctl tenant restore {} --as-of {}", self.ledger.tenant, exact_time(time_ms))
     }
 
     /// The command that also undoes the earlier changes.
@@ -197,14 +193,20 @@ impl Report {
         }
         let stop = self.ledger.alarm.as_ref().and_then(|alarm| alarm.actor.as_ref()?.stop_command());
         let next = [
-            self.ledger.frozen.is_none().then(|| format!("to stop an attack: clusterctl freeze {tenant}")),
+            self.ledger
+                .frozen
+                .is_none()
+                .then(|| format!("to stop an attack: clusterctl tenant freeze {tenant}")),
             stop.map(|command| format!("to lock the intruder out: {command}")),
-            Some(format!("to undo the changes: {}", self.restore_command(self.since_ms))),
+            Some(format!(
+                "to undo all changes since {since}, also the tenant's own: {}",
+                self.restore_command(self.since_ms)
+            )),
             self.earlier_command().map(|command| format!("to undo the earlier changes, too: {command}")),
             self.ledger
                 .alarm
                 .as_ref()
-                .map(|_| format!("after a false alarm: clusterctl incident {tenant} --close")),
+                .map(|_| format!("after a false alarm: clusterctl tenant incident {tenant} --close")),
         ];
         parts.push(next.into_iter().flatten().collect::<Vec<_>>().join("\n"));
         parts.join("\n\n")
@@ -321,7 +323,10 @@ mod tests {
         let report = Report::new(8_999, ledger, history, Vec::new());
         assert_eq!((report.earlier.len(), report.events.len()), (1, 1));
         let text = report.to_text();
-        assert!(text.contains("too: clusterctl restore dijon --as-of 1970-01-01T00:00:04.999Z\n"), "{text}");
+        assert!(
+            text.contains("too: clusterctl tenant restore dijon --as-of 1970-01-01T00:00:04.999Z\n"),
+            "{text}"
+        );
         assert!(text.contains("400 versions") && !text.contains('\u{1b}'), "{text}");
     }
 

@@ -1,4 +1,4 @@
-//! `clusterctl restore`: puts a tenant's objects and settings back as they were at a time.
+//! `clusterctl tenant restore`: puts a tenant's objects and settings back as they were at a time.
 
 use anyhow::bail;
 use clap::builder::NonEmptyStringValueParser;
@@ -21,10 +21,6 @@ use crate::protect::parse_time;
 use crate::question::ask;
 use crate::task::{self, say, watch};
 
-pub(crate) const EXAMPLES: &str = "Examples:
-  clusterctl restore dijon --as-of 2026-12-24T18:00:00+01:00 --dry-run
-  clusterctl restore dijon --as-of 2026-12-24T18:00:00+01:00 --remove-newer
-  clusterctl restore dijon --as-of 2026-12-24T18:00:00+01:00 --bucket share --into share-friday";
 /// The latest changes of the alarm's actor before the time of the restore that the plan names.
 const EARLIER_MAX: usize = 5;
 /// The expiry rules that the plan names among those that have not changed.
@@ -262,11 +258,13 @@ async fn warnings(
     let ledger = history.status.take().and_then(|status| status.ledger).unwrap_or_default();
     if ledger.frozen.is_none() && restore.prefix.is_empty() {
         warnings.push(format!(
-            "the tenant can still write, so later versioning and object lock stay on; first: clusterctl freeze {name}"
+            "the tenant can still write, so later versioning and object lock stay on; first: clusterctl tenant freeze {name}"
         ));
     }
     if ledger.alarm.as_ref().is_some_and(|alarm| alarm.began_ms <= restore.as_of_ms) {
-        warnings.push(format!("the losses of the alarm began before that time: clusterctl incident {name}"));
+        warnings.push(format!(
+            "the losses of the alarm began before that time: clusterctl tenant incident {name}"
+        ));
     }
     let earlier = earlier_changes(&ledger, &history, restore.as_of_ms);
     for wire::Event { time_ms, actor, act, detail } in earlier.iter().rev().take(EARLIER_MAX) {
@@ -275,7 +273,7 @@ async fn warnings(
     }
     if !earlier.is_empty() {
         warnings.push(format!(
-            "for all earlier changes, and the restore that undoes them: clusterctl incident {name}"
+            "for all earlier changes, and the restore that undoes them: clusterctl tenant incident {name}"
         ));
     }
     Ok(warnings)
@@ -344,7 +342,7 @@ async fn follow(
         lines.extend(result_text(&task));
         if restore.into.is_empty() {
             lines.push(format!(
-                "when its data and credentials are safe, end a freeze: clusterctl thaw {}",
+                "when its data and credentials are safe, end a freeze: clusterctl tenant thaw {}",
                 restore.tenant
             ));
         }

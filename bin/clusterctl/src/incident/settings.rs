@@ -36,7 +36,11 @@ pub(crate) async fn expiry(session: &Session, arguments: &ExpiryArguments) -> an
     let rules = bucket.settings().await?.expiry;
     for id in remove {
         let is_known = rules.iter().any(|rule| rule.id == *id);
-        ensure!(is_known, "there is no rule {}: see `clusterctl bucket expiry {name}`", quoted(id));
+        ensure!(
+            is_known,
+            "there is no rule {}: see the rules with the same command, without --remove",
+            quoted(id)
+        );
     }
     let (removed, rules): (Vec<_>, Vec<_>) =
         rules.into_iter().partition(|rule| *remove_all || remove.contains(&rule.id));

@@ -22,9 +22,6 @@ pub(crate) enum Command {
         count: bool,
     },
     /// Let gateways encrypt all new objects, and refuse unencrypted ones from other clients.
-    #[command(
-        after_help = "Examples:\n  clusterctl s3 encryption require dijon\n  clusterctl s3 encryption require --all --off"
-    )]
     Require(Requirement),
 }
 

@@ -25,13 +25,10 @@ use crate::status::time;
 use crate::task::say;
 use crate::{Session, progress};
 
-pub(crate) const EXAMPLES: &str = "Examples:
-  clusterctl tenant erase dijon --dry-run
-  clusterctl tenant erase dijon --undo --vault vault.toml";
-
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Name of the tenant, which may be removed already.
+    #[arg(value_name = "TENANT")]
     name: TenantName,
     /// Erase only the keys of the removed tenants of this name, and leave the present tenant as it is.
     #[arg(long, conflicts_with = "undo")]

@@ -68,7 +68,7 @@ struct Removal {
 pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<ExitCode> {
     match (arguments.file, arguments.command) {
         (Some(file), None) => {
-            refuse_verb(&file)?;
+            crate::cli::refuse_verb(&file)?;
             crate::secret::create(&file)?;
             note(
                 "this file has the format of 0.2; for tenant keys, rotate it, or use `clusterctl s3 sealing-key create FILE`",
@@ -88,22 +88,6 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
         ),
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// A mistyped or guessed subcommand must not create a key file of its name.
-fn refuse_verb(file: &Path) -> anyhow::Result<()> {
-    const VERBS: [&str; 14] = [
-        "create", "status", "rotate", "merge", "list", "show", "renew", "remove", "delete", "generate",
-        "info", "export", "import", "check",
-    ];
-    let word = file.to_string_lossy();
-    let is_verb = word.chars().all(char::is_alphabetic)
-        && VERBS.iter().any(|verb| strsim::osa_distance(verb, &word) <= 1);
-    ensure!(
-        !is_verb,
-        "{word} is no subcommand: use create, status, rotate, rm or merge; for a file of this name, write ./{word}"
-    );
-    Ok(())
 }
 
 fn report_new(session: &Session, file: &Path) {

@@ -29,6 +29,7 @@ pub(crate) enum Command {
     /// Give a tenant a new key for its new objects. Its present objects keep their key.
     Renew {
         /// Name of the tenant.
+        #[arg(value_name = "TENANT")]
         name: TenantName,
     },
 }

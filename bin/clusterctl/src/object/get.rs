@@ -79,7 +79,8 @@ async fn get_one(session: &Session, arguments: &Arguments) -> anyhow::Result<()>
         && code_of(error) == Some(ErrorCode::NoSuchObject)
         && let Some(tree) = arguments.source.tree(&bucket).await
     {
-        let command = format!("clusterctl object get --recursive {} DIRECTORY", shell_word(&tree));
+        let command =
+            format!("clusterctl object get --recursive {} DIRECTORY", shell_word(&tree)) + &session.flags();
         note(&format!("clusterctl: there are objects below {tree}; to read them: {command}"));
     }
     let (bytes, file) = (read?, file.display().to_string());

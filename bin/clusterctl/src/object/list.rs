@@ -20,7 +20,7 @@ pub(crate) struct Arguments {
     #[arg(long, short)]
     recursive: bool,
     /// The maximum number of entries to list.
-    #[arg(long)]
+    #[arg(long = "max", alias = "limit", value_name = "COUNT")]
     limit: Option<usize>,
 }
 

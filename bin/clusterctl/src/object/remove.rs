@@ -84,7 +84,7 @@ async fn remove_objects(
         removed
             .iter()
             .filter_map(|one| one.below.as_ref())
-            .for_each(|hint| note(&format!("clusterctl: {hint}")));
+            .for_each(|hint| note(&format!("clusterctl: {hint}{}", session.flags())));
     }
     if tally.failed() == 0 {
         session.format.print(&value, || text);
@@ -153,7 +153,8 @@ async fn remove_trees(session: &Session, arguments: &Arguments) -> anyhow::Resul
         format!("{}, {}, below {}", count(objects, "object"), size(bytes), printable(&names.join(" ")));
     if objects > 0 {
         let words: Vec<String> = names.iter().map(|name| shell_word(name.trim_end_matches('/'))).collect();
-        let command = format!("clusterctl object rm --recursive --yes {}", words.join(" "));
+        let command =
+            format!("clusterctl object rm --recursive --yes {}", words.join(" ")) + &session.flags();
         ask(session, arguments.yes, &format!("delete {plan}?"), &format!("to delete {plan}: {command}"))?;
     }
     let bar = counter("deleting", objects);

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use store::{ShardRead, ShardStat, StoreError};
 
 use super::disks::{OfflineDisk, open};
-use super::new_file::{Finished, NewFile, parent};
 use super::{PRIORITY, parse_shard};
 use crate::Session;
+use crate::new_file::{Finished, NewFile, parent};
 use crate::output::{count, size};
 use crate::progress::bar;
 

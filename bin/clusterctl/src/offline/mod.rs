@@ -7,7 +7,6 @@ mod check;
 mod disks;
 mod extract;
 mod list;
-pub(crate) mod new_file;
 mod salvage;
 
 use std::process::ExitCode;

@@ -241,6 +241,12 @@ async fn make(admin: &Admin<Host>, change: &Change) -> Result<Option<Task>, clie
 /// Lists, approves or rejects requests.
 pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
     let admin = session.admin().await?;
+    if session.tenant.is_some() {
+        // A request that this version cannot parse can still be rejected.
+        let mut waiting = admin.waiting_changes().await?.into_iter().flat_map(Request::parse);
+        let request = waiting.find(|request| Some(request.signed.number) == arguments.id);
+        session.check_owner("the request", request.as_ref().and_then(|request| request.change.tenant()))?;
+    }
     if let (Some(id), true) = (arguments.id, arguments.reject) {
         admin.reject_change(id).await?;
         session

@@ -30,7 +30,7 @@ pub(crate) enum Command {
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
         until: Option<Timestamp>,
         /// Only the certificates that were issued before this one.
-        #[arg(long, value_name = "FILE", conflicts_with = "until")]
+        #[arg(long = "older-than", alias = "keep", value_name = "FILE", conflicts_with = "until")]
         keep: Option<PathBuf>,
         /// Do not ask.
         #[arg(long, short)]
@@ -50,6 +50,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
             let serial = if certificate.contains(['.', '/']) {
                 let os::Certificate { identity: holder, serial, .. } =
                     os::Certificate::open(Path::new(&certificate))?;
+                session.check_owner("the certificate", tenant_of(&holder))?;
                 note(&format!(
                     "this is a certificate of {holder}. Any other one stays valid, also an earlier one that this file \
                      has replaced; to revoke them all: clusterctl cert revoke-all {holder}"
@@ -57,6 +58,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
                 serial
             } else {
                 let serial: Serial = certificate.parse()?;
+                session.check_owner("a serial number", None)?;
                 ensure!(
                     serial.to_wire().len() == Serial::BYTES,
                     "a serial number has 32 digits: copy all of them, or name the file of the certificate"
@@ -66,14 +68,15 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
             approval::request(session, Change::Revoke(serial.to_wire()), yes).await.map(drop)
         }
         Command::RevokeAll { holder, until, keep, yes } => {
+            session.check_owner(&holder.to_string(), tenant_of(&holder))?;
             let until_ms = match (until, keep) {
                 (Some(until), _) => until.as_millis(),
                 (None, Some(file)) => before(&os::Certificate::open(&file)?, &holder)?,
                 // A revocation is permanent, so one clock that is ahead must not date it.
                 (None, None) => {
                     let admin = session.admin().await?;
-                    if let Identity::Tenant(name) | Identity::Writer(name) = &holder {
-                        let exists = admin.tenants().await?.iter().any(|tenant| tenant.name == name.as_str());
+                    if let Some(name) = tenant_of(&holder) {
+                        let exists = admin.tenants().await?.iter().any(|tenant| tenant.name == name);
                         ensure!(
                             exists,
                             "there is no tenant {name}: correct the name, or add --until for a deleted tenant"
@@ -90,13 +93,24 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
     }
 }
 
+fn tenant_of(holder: &Identity) -> Option<&str> {
+    match holder {
+        Identity::Tenant(name) | Identity::Writer(name) => Some(name.as_str()),
+        _ => None,
+    }
+}
+
 /// The last millisecond before a certificate of this holder was issued.
 fn before(kept: &os::Certificate, holder: &Identity) -> anyhow::Result<u64> {
-    ensure!(kept.identity == *holder, "--keep names a certificate of {}, not of {holder}", kept.identity);
+    ensure!(
+        kept.identity == *holder,
+        "--older-than names a certificate of {}, not of {holder}",
+        kept.identity
+    );
     let issued_ms = kept.serial.issued().as_millis();
     ensure!(
         issued_ms > 0,
-        "--keep needs a certificate from cadoled 0.3.0 or later: issue one with `{}`",
+        "--older-than needs a certificate from cadoled 0.3.0 or later: issue one with `{}`",
         holder.issue_command()
     );
     Ok(issued_ms - 1)

@@ -202,6 +202,7 @@ async fn show_bucket(session: &Session, name: &BucketName) -> anyhow::Result<()>
     let Some(lock) = session.tenant().await?.bucket(name.clone()).settings().await?.lock else {
         session.format.print(&json!({ "object_lock": false }), || {
             format!("bucket {name} has no object lock; to enable it: clusterctl lock bucket {name}")
+                + &session.flags()
         });
         return Ok(());
     };

@@ -48,7 +48,6 @@ enum Command {
         period: Period,
     },
     /// Choose what happens when deleted versions would fill the disks.
-    #[command(after_help = "Example:\n  clusterctl protect full-disks refuse-writes")]
     FullDisks {
         #[arg(value_enum)]
         choice: FullDisks,
@@ -176,6 +175,7 @@ pub(crate) fn parse_period(text: &str) -> Result<Period, String> {
 /// A time needs its zone: an hour's error would restore the wrong objects.
 pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ").replace(',', ".").to_uppercase();
+    // `jiff` refuses the last day of the year 9999, which scripts give for "no end".
     let other = |format| chrono::DateTime::parse_from_str(&text.replacen('T', " ", 1), format);
     let time = chrono::DateTime::parse_from_rfc3339(&text)
         .or_else(|_| other("%F %T%.f %#z"))
@@ -204,6 +204,7 @@ mod tests {
         ] {
             assert_eq!(parse_time(text), parse_time("2026-12-24T17:00:00Z"), "{text}");
         }
+        assert!(parse_time("9999-12-31T23:59:59Z").is_ok());
         assert!(parse_time("24-12-26 18:00+01:00").is_err() && parse_time("2026-12-24 18:00").is_err());
         assert!(parse_period("30").is_err() && parse_period("-1d").is_err());
         for ms in [0, 1, 90_061_001, 400 * 86_400_000] {

@@ -1,4 +1,4 @@
-//! `clusterctl undelete`.
+//! `clusterctl object undelete`.
 
 use std::process::ExitCode;
 
@@ -89,7 +89,7 @@ impl Later {
     ) -> anyhow::Result<Self> {
         let (tenant, bucket) = (bucket.tenant().to_string(), bucket.name().to_string());
         let command =
-            format!("clusterctl restore {tenant} --bucket {bucket} --as-of {}", exact_time(as_of_ms));
+            format!("clusterctl tenant restore {tenant} --bucket {bucket} --as-of {}", exact_time(as_of_ms));
         if as_of_ms == 0 {
             return Ok(Self { plan: None, command });
         }

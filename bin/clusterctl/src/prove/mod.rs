@@ -10,11 +10,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use os::{Host, HostOptions};
-use proof::{Options, Progress, Prover, SignedReport, Verdict};
-use proto::Identity;
+use proof::{Checkpoint, Options, Progress, Prover, SignedReport, Verdict};
+use proto::{Identity, Timestamp};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::offline::new_file::{Finished, NewFile, parent};
+use crate::new_file::{Finished, NewFile, parent};
+use crate::resume::ProgressFile;
 use crate::task::{Rate, say};
 use crate::{EXIT_NOT_WHOLE, EXIT_UNREADABLE, Session, output, progress};
 
@@ -26,9 +28,7 @@ const LINE_PAUSE: Duration = Duration::from_secs(60);
 #[derive(Debug, clap::Args)]
 #[command(
     args_conflicts_with_subcommands = true,
-    after_help = "Exit status: 0 passed; 4 degraded; 7 unreadable; 1 no result, or the report is not genuine\n\n\
-                  Examples:\n  clusterctl prove\n  clusterctl prove --all --limit 500MB/s --report proof.json\n  \
-                  clusterctl prove verify proof.json --ca ca.crt"
+    after_help = "Exit status: 0 passed; 4 degraded; 7 unreadable; 1 no result, or the report is not genuine"
 )]
 pub(crate) struct Arguments {
     #[command(subcommand)]
@@ -37,7 +37,7 @@ pub(crate) struct Arguments {
     #[arg(long, conflicts_with = "sample")]
     all: bool,
     /// Read about this many stripes, chosen at random.
-    #[arg(long, value_name = "STRIPES", default_value_t = SAMPLE)]
+    #[arg(long, value_name = "COUNT", default_value_t = SAMPLE)]
     sample: u64,
     /// The rate at which all disks together may read, for example 200MB/s. Default: no limit.
     #[arg(long, value_name = "RATE")]
@@ -45,6 +45,9 @@ pub(crate) struct Arguments {
     /// Write the signed report to this new file.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
+    /// Keep the progress in this file, and continue from it if it exists. It is removed at the end.
+    #[arg(long, value_name = "FILE")]
+    resume: Option<PathBuf>,
     /// Also record in the report that this task of `clusterctl recode` is done.
     #[arg(long, value_name = "TASK")]
     recoding: Option<u32>,
@@ -65,13 +68,19 @@ enum Command {
     },
 }
 
+/// The progress in the file of `--resume`.
+#[derive(Deserialize, Serialize)]
+struct Saved {
+    passed: Option<Checkpoint>,
+}
+
 /// Makes or verifies a report, and returns the exit status of its verdict.
 ///
 /// # Errors
 ///
 /// When there is no result, or the report is not genuine.
 pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let Arguments { command, all, sample, limit, report, recoding, max_findings } = arguments;
+    let Arguments { command, all, sample, limit, report, resume, recoding, max_findings } = arguments;
     if let Some(Command::Verify { file, ca }) = command {
         return verify(session, &file, ca).with_context(|| format!("cannot verify {}", file.display()));
     }
@@ -80,13 +89,35 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
         session.is_operator(),
         "a proof needs the certificate of an operator, and this one is of {identity}"
     );
+    ensure!(report.is_none() || report != resume, "give --report and --resume two different files");
     report.as_deref().map(check_new).transpose()?;
-    // This explains a cluster that does not answer, as for every other command.
-    session.connect().await?;
-    let (sample, bytes_per_s) = ((!all).then_some(sample), limit.map_or(0, |limit| limit.0));
-    let options = Options { sample, bytes_per_s, recoding, findings_max: max_findings, ..Options::default() };
-    let signed = make(session, options).await?;
-    Ok(conclude(session, &signed, report.as_deref(), &json!(signed)))
+    let cluster = session.connect().await?.id().map(|id| id.to_string());
+    let sample = (!all).then_some(sample);
+    let file = ProgressFile::new(resume.as_deref(), json!(["prove", cluster, sample, recoding]));
+    let checkpoint = file.load_or(Saved { passed: None })?.passed;
+    if let Some(passed) = &checkpoint {
+        let began = Timestamp::from_millis(passed.began_ms);
+        say(
+            session,
+            &format!(
+                "continuing the proof of {began}, after {}",
+                output::count(passed.counts.extents, "extent")
+            ),
+        );
+    }
+    let bytes_per_s = limit.map_or(0, |limit| limit.0);
+    let options = Options {
+        sample,
+        bytes_per_s,
+        recoding,
+        findings_max: max_findings,
+        checkpoint,
+        ..Options::default()
+    };
+    let signed = make(session, options, Some(&file)).await?;
+    let status = conclude(session, &signed, report.as_deref(), &json!(signed));
+    file.remove().unwrap_or_else(|error| output::complain(&error));
+    Ok(status)
 }
 
 /// Makes the proof at the end of a recoding, and prints it as the field `proof` of `result`.
@@ -97,7 +128,8 @@ pub(crate) async fn after_recoding(
     mut result: serde_json::Value,
 ) -> anyhow::Result<ExitCode> {
     let signed =
-        make(session, Options { sample: Some(SAMPLE), recoding: Some(task), ..Options::default() }).await;
+        make(session, Options { sample: Some(SAMPLE), recoding: Some(task), ..Options::default() }, None)
+            .await;
     let signed = signed
         .with_context(|| format!("task {task} is done; for its proof: clusterctl prove --recoding {task}"))?;
     result["proof"] = json!(signed);
@@ -127,16 +159,24 @@ fn exit_status(verdict: Verdict) -> ExitCode {
     }
 }
 
-async fn make(session: &Session, options: Options) -> anyhow::Result<SignedReport> {
+async fn make(
+    session: &Session,
+    options: Options,
+    file: Option<&ProgressFile<'_>>,
+) -> anyhow::Result<SignedReport> {
     let config = session.configuration()?;
     let host = Host::start(HostOptions::new(config.tls.credentials()?))?;
     let (bar, last_line) = (progress::counter("checking extents", 0), Cell::new(Instant::now()));
-    let show = |progress| {
+    let show = |progress: Progress<'_>| {
         let line = match progress {
             Progress::Checking(done, total) => {
                 bar.set_length(total);
                 bar.set_position(done);
                 format!("checked {done} of about {total} extents")
+            }
+            Progress::Passed(passed) => {
+                file.inspect(|file| file.save(|| Saved { passed: Some(passed.clone()) }));
+                return;
             }
             Progress::Naming(rows) => {
                 bar.set_message(format!("searched {rows} rows for the names of objects"));

@@ -87,7 +87,7 @@ impl MoveProof {
         let made = async {
             let groups =
                 Some(admin.map().await?.groups.iter().filter(has_moved).map(|group| group.id).collect());
-            super::make(session, Options { groups, sample: Some(SAMPLE), ..Options::default() }).await
+            super::make(session, Options { groups, sample: Some(SAMPLE), ..Options::default() }, None).await
         };
         let signed = made.await.inspect_err(output::complain).ok();
         json["proof"] = json!(signed);

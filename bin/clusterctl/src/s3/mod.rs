@@ -52,8 +52,6 @@ pub(crate) enum KeyCommand {
     /// List the access keys with their last use, without their secrets.
     Ls,
     /// Show or set the data that an access key may delete or replace in 24 hours.
-    #[command(after_help = "Examples:\n  clusterctl s3 key limit ID --deleted-bytes 50GB\n  \
-                            clusterctl s3 key limit ID --deleted-versions 10000 --then freeze")]
     Limit {
         /// Id of the access key.
         id: String,
@@ -130,6 +128,16 @@ enum PresetName {
 ///
 /// When a file cannot be read or written, or the cluster refuses or does not answer.
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
+    if session.tenant.is_some()
+        && let Command::Key(key) = &command
+        && let KeyCommand::Limit { id, .. }
+        | KeyCommand::Suspend { id }
+        | KeyCommand::Resume { id }
+        | KeyCommand::Rm { id } = key
+        && let Some(key) = session.admin().await?.access_keys(None).await?.iter().find(|key| key.id == *id)
+    {
+        session.check_owner(&format!("access key {id}"), Some(&key.tenant))?;
+    }
     match command {
         Command::Verify { bucket } => return verify::run(session, bucket.as_ref()).await,
         Command::SealingKey(arguments) => return sealing::run(session, arguments).await,

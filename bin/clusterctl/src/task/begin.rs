@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use wire::{Duty, TaskKind};
 
 use super::watch::watch;
-use super::{Deletion, TaskOptions, to_json, unit, what};
+use super::{Deletion, Job, TaskOptions, to_json, unit};
 use crate::Session;
 use crate::output::{Format, count, duration, note, size};
 use crate::protect::approval;
@@ -139,15 +139,18 @@ async fn run(
         None => String::new(),
     };
     // A scrub counts only the damage of the shards that exist.
-    let lacks_shards = ended.scrub.is_some()
-        && !options.no_wait
-        && admin.status().await.is_ok_and(|status| status.groups_unreadable > 0 || status.slots_missing > 0);
+    let mut lacks_shards = None;
+    if ended.scrub.is_some() && !options.no_wait {
+        lacks_shards =
+            admin.status().await.ok().map(|status| status.groups_unreadable > 0 || status.slots_missing > 0);
+        json["shards_missing"] = lacks_shards.into();
+    }
     session.format.print(&json, || {
         if options.no_wait {
             return format!(
                 "task {} ({}) continues: clusterctl task show {}",
                 ended.id,
-                what(&ended),
+                Job::of(&ended),
                 ended.id
             );
         }
@@ -155,7 +158,10 @@ async fn run(
             if ended.reason.is_empty() { String::new() } else { format!("; {}", printable(&ended.reason)) };
         if let Some(scrub) = &ended.scrub {
             let found = match scrub.damaged {
-                0 if lacks_shards => {
+                0 if lacks_shards.is_none() => {
+                    "no damage was found; for missing shards, see `clusterctl health`".to_owned()
+                }
+                0 if lacks_shards == Some(true) => {
                     "no damage was found, but shards are missing: see `clusterctl health`".to_owned()
                 }
                 0 => "no damage was found".to_owned(),
@@ -164,13 +170,13 @@ async fn run(
             return format!(
                 "task {} ({}) is done: {} read, {found}",
                 ended.id,
-                what(&ended),
+                Job::of(&ended),
                 size(ended.bytes_done)
             );
         }
         let done = format!("{}, {}", count(ended.slots_done, unit(ended.kind())), size(ended.bytes_done));
         let did = if ended.kind().is_deletion() { "deleted" } else { "moved" };
-        format!("task {} ({}) is done: {done} {did}{about}\n{next}{proof}", ended.id, what(&ended))
+        format!("task {} ({}) is done: {done} {did}{about}\n{next}{proof}", ended.id, Job::of(&ended))
     });
     Ok(())
 }
@@ -231,7 +237,7 @@ pub(super) async fn begin_or_find(
     };
     let task =
         begun.task.ok_or_else(|| anyhow::anyhow!("the cluster began no task: see `clusterctl task ls`"))?;
-    say(session, &format!("task {} ({}) begins", task.id, what(&task)));
+    say(session, &format!("task {} ({}) begins", task.id, Job::of(&task)));
     Ok(Some((begun.plan.or(Some(plan)), task)))
 }
 
@@ -262,7 +268,7 @@ async fn follow_limit(
 }
 
 fn runs_already(task: &wire::Task) -> String {
-    format!("task {} ({}) is under way already", task.id, what(task))
+    format!("task {} ({}) is under way already", task.id, Job::of(task))
 }
 
 /// Prints a line for the operator besides the result.

@@ -1,12 +1,13 @@
 //! `clusterctl task` and `clusterctl rebalance status|pause|resume|cancel`.
 
 use anyhow::{Context, bail};
+use futures_util::future::OptionFuture;
 use proto::{printable, wire};
 use serde_json::Value;
-use wire::{TaskKind, TaskState};
+use wire::{SitePhase, TaskKind, TaskState};
 
 use super::progress::progress;
-use super::{Rate, kind_name, pace, to_json, what};
+use super::{Job, Rate, kind_name, pace, to_json};
 use crate::Session;
 use crate::incident::restore;
 use crate::output::table;
@@ -18,22 +19,45 @@ use crate::status::time;
 ///
 /// When no metadata server answers.
 pub(crate) async fn list(session: &Session) -> anyhow::Result<()> {
-    let tasks = session.admin().await?.tasks().await?;
+    let cluster = session.connect().await?;
+    let tasks = cluster.admin().tasks().await?;
     let json = tasks.tasks.iter().map(|task| to_json(task, pace(&tasks, task.id))).collect::<Value>();
-    session.format.print(&json, || list_text(&tasks));
+    // Below level 3, the cluster does not know this call.
+    let vault =
+        OptionFuture::from(session.is_operator().then(|| cluster.ask(wire::GetVault::default()))).await;
+    let site = vault.and_then(|reply| site_row(&reply.ok()?.vault?));
+    session.format.print(&json, || list_text(&tasks, site));
     Ok(())
 }
 
-fn list_text(tasks: &wire::ListTasksReply) -> String {
-    if tasks.tasks.is_empty() {
+/// The change of a site's role has no id, since operators can neither pause nor cancel it.
+fn site_row(vault: &wire::VaultRow) -> Option<Vec<String>> {
+    let work = match vault.phase() {
+        SitePhase::Serving | SitePhase::Following => return None,
+        SitePhase::TakingOver => "take-over",
+        SitePhase::Converting => "conversion into a vault",
+    };
+    let walk = vault.walk.as_ref()?;
+    let done = format!("{} of {} versions", walk.versions_done, walk.versions_total);
+    Some(["", work, TaskState::Running.name(), "", &done].map(str::to_owned).into())
+}
+
+fn list_text(tasks: &wire::ListTasksReply, site: Option<Vec<String>>) -> String {
+    if tasks.tasks.is_empty() && site.is_none() {
         return "no task is running, and no task has ended recently".to_owned();
     }
     let row = |task: &wire::Task| {
         let left = if task.is_active() { progress(task, pace(tasks, task.id)) } else { progress(task, None) };
-        vec![task.id.to_string(), what(task), task.state().name().to_owned(), time(task.created_ms), left]
+        vec![
+            task.id.to_string(),
+            Job::of(task).to_string(),
+            task.state().name().to_owned(),
+            time(task.created_ms),
+            left,
+        ]
     };
     let header = ["task", "what", "state", "since", "progress"];
-    table(&header, &[0], tasks.tasks.iter().map(row).collect())
+    table(&header, &[0], tasks.tasks.iter().map(row).chain(site).collect())
 }
 
 /// Prints one task.
@@ -75,9 +99,7 @@ pub(crate) fn scrubs(tasks: &wire::ListTasksReply) -> Vec<&wire::Task> {
 ///
 /// What the cluster refused.
 pub(crate) async fn set(session: &Session, id: u32, state: TaskState) -> anyhow::Result<()> {
-    let set = wire::SetTask { id, state: state.into(), ..Default::default() };
-    print(session, &session.admin().await?.set_task(set).await?, None);
-    Ok(())
+    change(session, wire::SetTask { id, state: state.into(), ..Default::default() }).await
 }
 
 /// Pauses, resumes or cancels the running rebalance.
@@ -86,12 +108,15 @@ pub(crate) async fn set(session: &Session, id: u32, state: TaskState) -> anyhow:
 ///
 /// When no rebalance is running, or the cluster refuses.
 pub(crate) async fn set_rebalance(session: &Session, state: TaskState) -> anyhow::Result<()> {
-    let tasks = session.admin().await?.tasks().await?;
+    let admin = session.admin().await?;
+    let tasks = admin.tasks().await?;
     let mut active = tasks.tasks.iter().filter(|task| task.is_active());
     let Some(task) = active.find(|task| task.kind() == TaskKind::Rebalance) else {
         bail!("no rebalance is running: see `clusterctl task ls`");
     };
-    set(session, task.id, state).await
+    let set = wire::SetTask { id: task.id, state: state.into(), ..Default::default() };
+    print(session, &admin.set_task(set).await?, None);
+    Ok(())
 }
 
 /// Sets the rate limit of a task.
@@ -100,8 +125,17 @@ pub(crate) async fn set_rebalance(session: &Session, state: TaskState) -> anyhow
 ///
 /// What the cluster refused.
 pub(crate) async fn set_limit(session: &Session, id: u32, limit: Rate) -> anyhow::Result<()> {
-    let set = wire::SetTask { id, limit_bytes_per_s: Some(limit.0), ..Default::default() };
-    print(session, &session.admin().await?.set_task(set).await?, None);
+    change(session, wire::SetTask { id, limit_bytes_per_s: Some(limit.0), ..Default::default() }).await
+}
+
+async fn change(session: &Session, set: wire::SetTask) -> anyhow::Result<()> {
+    let admin = session.admin().await?;
+    if session.tenant.is_some()
+        && let Some(task) = admin.tasks().await?.tasks.iter().find(|task| task.id == set.id)
+    {
+        session.check_owner(&format!("task {}", set.id), Job::of(task).tenant())?;
+    }
+    print(session, &admin.set_task(set).await?, None);
     Ok(())
 }
 
@@ -117,7 +151,7 @@ fn show_text(task: &wire::Task, pace: Option<&wire::TaskPace>) -> String {
     let disks: Vec<String> = task.disks.iter().map(u32::to_string).collect();
     let rows = [
         ("task", format!("{} ({})", task.id, kind_name(task.kind()))),
-        ("what", what(task)),
+        ("what", Job::of(task).to_string()),
         ("state", task.state().name().to_owned()),
         ("reason", task.reason.clone()),
         ("disks", disks.join(" ")),
@@ -166,12 +200,15 @@ mod tests {
             ],
             ..Default::default()
         };
-        let text = list_text(&tasks);
+        let walk = Some(Default::default());
+        let vault = wire::VaultRow { phase: SitePhase::TakingOver.into(), walk, ..Default::default() };
+        let text = list_text(&tasks, site_row(&vault));
         let lines: Vec<&str> = text.lines().map(str::trim).collect();
         assert!(lines[1].starts_with("1  drain of node 3  done"), "{text}");
         assert!(lines[1].ends_with("4 of 10 slots, 4 MiB of 10 MiB"), "{text}");
         assert!(lines[2].ends_with("4 of 10 slots, 4 MiB of 10 MiB, 1 MiB/s, about 6 s left"), "{text}");
-        assert!(list_text(&wire::ListTasksReply::default()).contains("no task"));
+        assert!(lines[3].starts_with("take-over"), "{text}");
+        assert!(list_text(&wire::ListTasksReply::default(), None).contains("no task"));
     }
 
     /// Fields that do not apply to the task are omitted.

@@ -4,6 +4,7 @@
 //! command is killed, the operator runs it again: it finds its task and continues to watch it.
 
 mod begin;
+mod job;
 mod list;
 mod progress;
 pub(crate) mod recode;
@@ -21,6 +22,7 @@ pub(crate) use watch::watch;
 use crate::Session;
 use crate::incident::restore;
 use crate::question::ask;
+use job::Job;
 use wire::TaskKind;
 
 /// Options of commands that begin a task.
@@ -139,36 +141,6 @@ pub(crate) async fn remove_node(session: &Session, node: NodeId, yes: bool) -> a
     Ok(())
 }
 
-/// `drain of node 3`.
-fn what(task: &wire::Task) -> String {
-    let disk = task.disks.first().copied().unwrap_or_default();
-    match task.kind() {
-        TaskKind::DrainNode => format!("drain of node {}", task.node),
-        TaskKind::DrainDisk => format!("drain of disk {disk}"),
-        TaskKind::FailDisk => format!("failure of disk {disk}"),
-        TaskKind::ReplaceDisk => format!("replacement of disk {disk}"),
-        TaskKind::Rebalance => "rebalance".to_owned(),
-        TaskKind::Scrub => {
-            let scrub = task.scrub.unwrap_or_default();
-            let of = match (task.node, scrub.disk) {
-                (0, 0) => "all disks".to_owned(),
-                (node, 0) => format!("node {node}"),
-                (_, disk) => format!("disk {disk}"),
-            };
-            format!("{}scrub of {of}", if scrub.deep { "deep " } else { "" })
-        }
-        TaskKind::DeleteBucket => format!("deletion of bucket {}/{}", task.tenant, task.bucket),
-        TaskKind::DeleteTenant => format!("deletion of tenant {}", task.tenant),
-        TaskKind::Restore => {
-            format!("restore of {}", task.restore.as_ref().map(restore::subject).unwrap_or_default())
-        }
-        TaskKind::Recode => {
-            format!("recoding of {}", task.recode().map(wire::Recode::subject).unwrap_or_default())
-        }
-        TaskKind::Unspecified => "unknown".to_owned(),
-    }
-}
-
 /// The unit in which tasks of this kind count their progress.
 fn unit(kind: TaskKind) -> &'static str {
     match kind {
@@ -180,7 +152,7 @@ fn unit(kind: TaskKind) -> &'static str {
 
 /// `4, drain of node 3: 12 of 80 slots, …`.
 pub(crate) fn line(task: &wire::Task, pace: Option<&wire::TaskPace>) -> String {
-    format!("{}, {}: {}", task.id, what(task), progress::progress(task, pace))
+    format!("{}, {}: {}", task.id, Job::of(task), progress::progress(task, pace))
 }
 
 fn kind_name(kind: TaskKind) -> &'static str {

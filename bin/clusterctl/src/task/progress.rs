@@ -3,22 +3,23 @@
 use proto::wire;
 use wire::TaskState;
 
-use super::unit;
+use super::{Job, unit};
 use crate::output::{count, duration, size};
 
 /// `12 of 80 slots, 1.5 GiB of 10 GiB, 64 MiB/s, 2 min 16 s left`.
 pub(super) fn progress(task: &wire::Task, pace: Option<&wire::TaskPace>) -> String {
     let bytes = format!("{} of {}", size(task.bytes_done), size(task.bytes_total));
-    let mut text = match &task.recoding {
-        Some(recoding) if task.is_active() => {
-            format!("{bytes}, old shards of {} are kept", size(recoding.kept_bytes))
+    let counted = format!("{} of {} {}s, {bytes}", task.slots_done, task.slots_total, unit(task.kind()));
+    let mut text = match Job::of(task) {
+        Job::Recode { kept_bytes, .. } if task.is_active() => {
+            format!("{bytes}, old shards of {} are kept", size(kept_bytes))
         }
-        Some(_) => format!("{}, {bytes}", count(task.slots_done, "extent")),
-        None => format!("{} of {} {}s, {bytes}", task.slots_done, task.slots_total, unit(task.kind())),
+        Job::Recode { .. } => format!("{}, {bytes}", count(task.slots_done, "extent")),
+        Job::Scrub { scrub, .. } if scrub.damaged > 0 => {
+            format!("{counted}, {} found damaged", count(scrub.damaged, "extent"))
+        }
+        _ => counted,
     };
-    if let Some(found) = task.scrub.as_ref().filter(|scrub| scrub.damaged > 0) {
-        text += &format!(", {} found damaged", count(found.damaged, "extent"));
-    }
     match (task.state(), pace) {
         (TaskState::Paused, _) => text += &format!(", paused: clusterctl task resume {}", task.id),
         (TaskState::Running, Some(pace)) if !pace.stuck.is_empty() => {

@@ -18,12 +18,6 @@ use crate::protect::parse_period;
 use crate::question::ask;
 use crate::{Session, prove};
 
-pub(crate) const EXAMPLES: &str = "Examples:
-  clusterctl recode --from rs-4-2 --to rs-14-4 --dry-run
-  clusterctl --tenant dijon recode --bucket archives --to rs-14-4 --no-wait
-
-To pause, resume, limit or cancel it: clusterctl task";
-
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("data").required(true))]
 pub(crate) struct Arguments {
@@ -37,7 +31,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "PROFILE")]
     to: ProfileName,
     /// Keep the old shards at least this long. They also stay while a backup needs them. Default: 7d.
-    #[arg(long, value_name = "TIME", value_parser = parse_period)]
+    #[arg(long, value_name = "PERIOD", value_parser = parse_period)]
     keep_old: Option<Period>,
     /// Accept a profile that tolerates fewer failures. A second operator has to approve that.
     #[arg(long)]

@@ -11,7 +11,7 @@ use proto::{printable, wire};
 use wire::TaskState;
 
 use super::progress::progress;
-use super::{line, pace, what};
+use super::{Job, line, pace};
 use crate::Session;
 use crate::output::{Format, note};
 
@@ -59,9 +59,9 @@ pub(crate) async fn watch(session: &Session, admin: &Admin<Host>, id: u32) -> an
                 return Ok(task.clone());
             }
             TaskState::Cancelled => {
-                bail!("task {id} ({}) was cancelled: {}", what(task), progress(task, None))
+                bail!("task {id} ({}) was cancelled: {}", Job::of(task), progress(task, None))
             }
-            TaskState::Failed => bail!("task {id} ({}) has failed: {}", what(task), task.reason),
+            TaskState::Failed => bail!("task {id} ({}) has failed: {}", Job::of(task), task.reason),
         }
     }
 }

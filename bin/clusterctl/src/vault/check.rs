@@ -1,10 +1,8 @@
 //! `vault verify` and `vault drill`.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use ::vault::{Check, CheckState, VaultState};
 use anyhow::{Context, ensure};
@@ -15,13 +13,10 @@ use serde_json::json;
 
 use super::Bandwidth;
 use crate::keys::file::KeyFile;
-use crate::output::{complain, count, size};
+use crate::output::{count, size};
 use crate::protect::parse_time;
+use crate::resume::ProgressFile;
 use crate::{Session, progress};
-
-/// The version of the file of `--resume`.
-const FORMAT: u32 = 1;
-const SAVE_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -29,7 +24,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     all: bool,
     /// Read about this many versions of each bucket.
-    #[arg(long, value_name = "VERSIONS", default_value_t = 100, conflicts_with = "all", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "COUNT", default_value_t = 100, conflicts_with = "all", value_parser = clap::value_parser!(u64).range(1..))]
     sample: u64,
     /// Check the points that were the newest at this time, with its zone. Default: now.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
@@ -50,36 +45,11 @@ pub(crate) struct Drill {
     pub(super) check: Arguments,
 }
 
-/// The file of `--resume`.
+/// The progress in the file of `--resume`.
 #[derive(Deserialize, Serialize)]
 struct Saved {
-    format: u32,
-    /// The cluster and the flags of the check.
-    subject: serde_json::Value,
     as_of_ms: u64,
     state: CheckState,
-}
-
-impl Saved {
-    fn or_stored(self, file: &Path) -> anyhow::Result<Self> {
-        let stored: Self = match std::fs::read(file) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return self.store(file).map(|()| self),
-            read => serde_json::from_slice(&read?)
-                .context("the file has no progress of a check: name a new file")?,
-        };
-        ensure!(
-            (stored.format, &stored.subject) == (FORMAT, &self.subject),
-            "the file belongs to another check: give the same flags, or name a new file"
-        );
-        Ok(stored)
-    }
-
-    fn store(&self, file: &Path) -> anyhow::Result<()> {
-        let new = tempfile::NamedTempFile::new_in(std::path::absolute(file)?.parent().unwrap_or(file))?;
-        std::fs::write(&new, serde_json::to_vec(self)?)?;
-        new.as_file().sync_data()?;
-        Ok(new.persist(file).map(drop)?)
-    }
 }
 
 pub(super) async fn run(
@@ -95,9 +65,9 @@ pub(super) async fn run(
     let mut vault = super::read_vault(&cluster, asked_ms.unwrap_or(u64::MAX)).await?;
     let subject = json!([cluster.id().map(|id| id.to_string()), tenant, sample, asked_ms, is_drill]);
     let as_of_ms = vault.points.values().map(|point| point.completed_ms).max().unwrap_or(1);
-    let mut saved = Saved { format: FORMAT, subject, as_of_ms, state: CheckState::default() };
-    if let Some(file) = &arguments.resume {
-        saved = saved.or_stored(file).with_context(|| file.display().to_string())?;
+    let file = ProgressFile::new(arguments.resume.as_deref(), subject);
+    let saved = file.load_or(Saved { as_of_ms, state: CheckState::default() })?;
+    if arguments.resume.is_some() {
         vault = super::read_vault(&cluster, saved.as_of_ms).await?;
     }
     let is_meant = |name: &Collection| tenant.as_ref().is_none_or(|tenant| *tenant == name.tenant);
@@ -117,7 +87,7 @@ pub(super) async fn run(
 
     let check = Arc::new(Check { vault: cluster.clone(), sample, sealing, link: arguments.bandwidth.link() });
     let as_of_ms = saved.as_of_ms;
-    let state = check_all(&check, &vault, saved, arguments.resume.as_deref()).await?;
+    let state = check_all(&check, &vault, saved, &file).await?;
     let has_passed = state.faults == 0 && vault.heads.is_empty();
     if has_passed && is_drill && tenant.is_none() && vault.row.phase() == SitePhase::Following {
         let sealing_keys = check.sealing.iter().flat_map(|ring| ring.keys()).map(|key| key.id.0).collect();
@@ -128,15 +98,15 @@ pub(super) async fn run(
             .context("the drill has passed, but cannot be recorded")?;
     }
     report(session, &vault, &state, is_drill);
-    arguments.resume.iter().try_for_each(std::fs::remove_file)?;
+    file.remove()?;
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 async fn check_all(
     check: &Arc<Check<os::Host>>,
     vault: &VaultState,
-    mut saved: Saved,
-    file: Option<&Path>,
+    Saved { as_of_ms, mut state }: Saved,
+    file: &ProgressFile<'_>,
 ) -> anyhow::Result<CheckState> {
     let (summaries, reads_all) = (vault.points.values().map(wire::Point::summary), check.sample.is_none());
     let bar = if reads_all {
@@ -144,16 +114,9 @@ async fn check_all(
     } else {
         progress::counter("versions", summaries.map(|it| it.versions).sum())
     };
-    let (mut state, mut last_save) = (saved.state.clone(), Instant::now());
     let mut show = |state: &CheckState| {
         bar.set_position(if reads_all { state.bytes } else { state.versions });
-        if let Some(file) = file.filter(|_| last_save.elapsed() >= SAVE_EVERY) {
-            (saved.state, last_save) = (state.clone(), Instant::now());
-            saved
-                .store(file)
-                .context("the progress cannot be saved")
-                .unwrap_or_else(|error| complain(&error));
-        }
+        file.save(|| Saved { as_of_ms, state: state.clone() });
     };
     for (name, point) in &vault.points {
         while let Err(error) = check.point(name, point, &mut state, &mut show).await {
@@ -229,8 +192,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("progress");
         let open = |subject: &str, as_of_ms| {
-            Saved { format: FORMAT, subject: subject.into(), as_of_ms, state: CheckState::default() }
-                .or_stored(&file)
+            ProgressFile::new(Some(&file), subject.into())
+                .load_or(Saved { as_of_ms, state: CheckState::default() })
         };
         assert_eq!([5, 6].map(|as_of_ms| open("a", as_of_ms).unwrap().as_of_ms), [5, 5]);
         assert!(open("b", 5).is_err());

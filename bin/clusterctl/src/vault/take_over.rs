@@ -59,7 +59,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let as_of_ms = as_of_ms.context("the vault has no recovery point of that time: `clusterctl vault points BUCKET` lists those of a bucket")?;
     ensure!(
         !arguments.freeze || vault.has_guards(),
-        "--freeze needs level 4: take over, and type `clusterctl freeze --all` at once"
+        "--freeze needs level 4: take over, and type `clusterctl tenant freeze --all` at once"
     );
     let Arguments { without_access_keys, is_final, freeze: freezes, .. } = *arguments;
     let take_over = wire::TakeOver { as_of_ms, without_access_keys, is_final, freezes };
@@ -105,7 +105,7 @@ async fn check_final(session: &Session, vault: &VaultState, file: &Path) -> anyh
         source.collections.iter().find(|(name, state)| !name.is_audit() && !state.is_frozen)
     {
         bail!(
-            "tenant {} can still change its data: type `clusterctl freeze --all` at the other site",
+            "tenant {} can still change its data: type `clusterctl tenant freeze --all` at the other site",
             name.tenant
         );
     }

@@ -15,9 +15,9 @@ use s3::Keychain;
 
 use super::decrypt::Decryption;
 use super::paths::place;
+use crate::new_file::{Finished, NewFile};
 use crate::offline::PRIORITY;
 use crate::offline::disks::OfflineDisk;
-use crate::offline::new_file::{Finished, NewFile};
 use crate::progress::bar;
 
 /// Stripes of an object that are read at the same time.

@@ -1,4 +1,4 @@
-//! Files that are complete when they get their name, and never replace an existing file.
+//! Files that are complete and durable when they get their name.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -64,6 +64,16 @@ impl NewFile {
         File::open(directory).and_then(|directory| directory.sync_all()).with_context(cannot)?;
         Ok(Finished::Done)
     }
+}
+
+/// Writes a file, in place of an earlier one. A crash leaves the old content or the new one.
+pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
+    let written = part::create(parent(path), mode).and_then(|(mut file, part)| {
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        part.replace(path)
+    });
+    written.with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// The directory that a file is in.

@@ -109,7 +109,7 @@ fn refusal(command: &str) -> Option<String> {
         command.split_whitespace().map(value).map(|word| without_braces(&word)).collect();
     let error = match words.first().map(String::as_str) {
         Some("cadoled") => cadoled::arguments::Arguments::try_parse_from(&words).err()?,
-        _ => crate::Arguments::try_parse_from(&words).err()?,
+        _ => super::parse(&words).err()?,
     };
     let is_unfinished = matches!(
         error.kind(),

@@ -1,0 +1,180 @@
+//! Leads each command to its module.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use proto::{DiskId, MetaId, NodeId, wire};
+use wire::TaskState;
+use wire::change_request::Change;
+
+use super::commands::{
+    BucketCommand, Command, DiskCommand, GroupCommand, MetaCommand, NodeCommand, RebalanceCommand,
+    TaskCommand, TenantCommand,
+};
+use super::help;
+use crate::health::Verdict;
+use crate::protect::approval;
+use crate::{
+    EXIT_CANNOT_STOP, EXIT_NOT_WHOLE, Session, backup, bench, can_stop, device, energy, health, import,
+    incident, keys, maintenance, names, node_limits, object, offline, output, plan, portal, profile, protect,
+    prove, public, rate_limit, s3, scrub, status, task, topology, upgrade, usage, vault, whatif,
+};
+
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
+    match command {
+        Command::Status { wait } => {
+            let verdict = status::run(session, wait.map(Duration::from_secs)).await?;
+            if verdict == Verdict::Problems {
+                return Ok(ExitCode::from(EXIT_NOT_WHOLE));
+            }
+        }
+        Command::Health => {
+            if health::run(session).await? == Verdict::Problems {
+                return Ok(ExitCode::from(EXIT_NOT_WHOLE));
+            }
+        }
+        Command::CanStop(command) => {
+            if !can_stop::run(session, command).await? {
+                return Ok(ExitCode::from(EXIT_CANNOT_STOP));
+            }
+        }
+        Command::Maintenance(command) => {
+            if !maintenance::run(session, command).await? {
+                return Ok(ExitCode::from(EXIT_CANNOT_STOP));
+            }
+        }
+        Command::Node(command) => node(session, command).await?,
+        Command::Disk(command) => disk(session, command).await?,
+        Command::Rebalance { command: None, options } => task::rebalance(session, &options).await?,
+        Command::Rebalance { command: Some(command), .. } => rebalance(session, command).await?,
+        Command::Scrub(command) => scrub::run(session, command).await?,
+        Command::Task(command) => task(session, command).await?,
+        Command::Group(GroupCommand::Ls { problems }) => topology::groups(session, problems).await?,
+        Command::Meta(command) => return meta(session, command).await,
+        Command::Whatif(arguments) => whatif::run(session, &arguments).await?,
+        Command::Plan(arguments) => return plan::run(session, &arguments).await,
+        Command::Recode(arguments) => return task::recode::run(session, &arguments).await,
+        Command::Prove(arguments) => return prove::run(session, arguments).await,
+        Command::Energy => energy::run(session).await?,
+        Command::Upgrade(command) => upgrade::run(session, command).await?,
+        Command::Profile(command) => profile::run(session, command).await?,
+        Command::Tenant(command) => tenant(session, command).await?,
+        Command::Bucket(command) => bucket(session, command).await?,
+        Command::Usage(asked) => usage::show(session, &asked).await?,
+        Command::Portal(command) => portal::run(session, command).await?,
+        Command::S3(command) => return s3::run(session, command).await,
+        Command::Object(command) => return object::run(session, &command).await,
+        Command::Lock(command) => protect::lock::run(session, command).await?,
+        Command::Protect(arguments) => protect::run(session, &arguments).await?,
+        Command::Approve(arguments) => protect::approval::run(session, &arguments).await?,
+        Command::Audit(command) => protect::audit::run(session, command).await?,
+        Command::Vault(command) => return vault::run(session, command).await,
+        Command::Import(command) => return import::run(session, command).await,
+        Command::Cert(command) => protect::cert::run(session, command).await?,
+        Command::Bench(arguments) => return bench::run(session, &arguments).await,
+        Command::Offline(command) => return offline::run(session, &command).await,
+        Command::Manual { directory } => clap_mangen::generate_to(help::grammar(), directory)?,
+        Command::Completions { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut help::grammar(), "clusterctl", &mut script);
+            output::line(String::from_utf8_lossy(&script).trim_end());
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn rebalance(session: &Session, command: RebalanceCommand) -> anyhow::Result<()> {
+    match command {
+        RebalanceCommand::Status => task::rebalance_status(session).await,
+        RebalanceCommand::Pause => task::set_rebalance(session, TaskState::Paused).await,
+        RebalanceCommand::Resume => task::set_rebalance(session, TaskState::Running).await,
+        RebalanceCommand::Cancel => task::set_rebalance(session, TaskState::Cancelled).await,
+    }
+}
+
+async fn node(session: &Session, command: NodeCommand) -> anyhow::Result<()> {
+    match command {
+        NodeCommand::Ls => topology::nodes(session).await,
+        NodeCommand::Drain { node, options } => task::drain_node(session, NodeId(node), &options).await,
+        NodeCommand::Confirm { node } => task::confirm_node(session, NodeId(node)).await,
+        NodeCommand::Undrain { node } => task::undrain_node(session, NodeId(node)).await,
+        NodeCommand::Limit(arguments) => node_limits::run(session, arguments).await,
+        NodeCommand::Rm { node, yes } => task::remove_node(session, NodeId(node), yes).await,
+    }
+}
+
+async fn disk(session: &Session, command: DiskCommand) -> anyhow::Result<()> {
+    match command {
+        DiskCommand::Ls => topology::disks(session).await,
+        DiskCommand::Show { disk } => device::show(session, disk).await,
+        DiskCommand::Locate { disk, off } => device::locate(session, disk, !off).await,
+        DiskCommand::Drain { disk, options } => task::drain_disk(session, DiskId(disk), &options).await,
+        DiskCommand::Undrain { disk } => task::undrain_disk(session, DiskId(disk)).await,
+        DiskCommand::Replace { disk, new, options } => {
+            task::replace(session, DiskId(disk), new.map(DiskId), &options).await
+        }
+        DiskCommand::Fail { disk, reason, options } => {
+            task::fail_disk(session, DiskId(disk), reason, &options).await
+        }
+    }
+}
+
+async fn meta(session: &Session, command: MetaCommand) -> anyhow::Result<ExitCode> {
+    match command {
+        MetaCommand::Backups(command) => return backup::run(session, command).await,
+        MetaCommand::Bootstrap { members } => {
+            return names::bootstrap(session, members).await.map(|()| ExitCode::SUCCESS);
+        }
+        MetaCommand::Ls => {}
+        MetaCommand::Add { member: wire::Member { id, address, .. } } => {
+            approval::request(session, Change::AddMember(wire::AddMember { id, address }), false).await?;
+        }
+        MetaCommand::Rm { id } => {
+            approval::request(session, Change::RemoveMember(wire::RemoveMember { id }), false).await?;
+        }
+        MetaCommand::Lead { id } => session.admin().await?.transfer_leader(MetaId(id)).await?,
+    }
+    names::list_members(session).await.map(|()| ExitCode::SUCCESS)
+}
+
+async fn tenant(session: &Session, command: TenantCommand) -> anyhow::Result<()> {
+    match command {
+        TenantCommand::Create { name } => names::create_tenant(session, &name).await,
+        TenantCommand::Quota { name, limits } => usage::limit_tenant(session, &name, limits).await,
+        TenantCommand::Limit { name, limits, losses } => {
+            rate_limit::run(session, &name, limits, losses).await
+        }
+        TenantCommand::Alarm { name, percent } => incident::limits::alarm(session, &name, percent).await,
+        TenantCommand::Rm { name, deletion } => names::remove_tenant(session, &name, &deletion).await,
+        TenantCommand::Erase(arguments) => keys::erase::run(session, &arguments).await,
+        TenantCommand::Ls => names::list_tenants(session).await,
+        TenantCommand::Freeze(tenants) => incident::freeze::freeze(session, &tenants).await,
+        TenantCommand::Thaw(tenants) => incident::freeze::thaw(session, &tenants).await,
+        TenantCommand::Incident(arguments) => incident::report::run(session, &arguments).await,
+        TenantCommand::Restore(arguments) => incident::restore::run(session, &arguments).await,
+        TenantCommand::Purge(arguments) => incident::purge::run(session, &arguments).await,
+    }
+}
+
+async fn bucket(session: &Session, command: BucketCommand) -> anyhow::Result<()> {
+    match command {
+        BucketCommand::Create { name, profile } => names::create_bucket(session, &name, &profile).await,
+        BucketCommand::Set { name, profile } => names::set_bucket_profile(session, &name, &profile).await,
+        BucketCommand::Quota { name, limits } => usage::limit_bucket(session, &name, limits).await,
+        BucketCommand::Rm { name, deletion } => names::remove_bucket(session, &name, &deletion).await,
+        BucketCommand::Expiry(arguments) => incident::settings::expiry(session, &arguments).await,
+        BucketCommand::Public(arguments) => public::run(session, &arguments).await,
+        BucketCommand::Ls => names::list_buckets(session).await,
+    }
+}
+
+async fn task(session: &Session, command: TaskCommand) -> anyhow::Result<()> {
+    match command {
+        TaskCommand::Ls => task::list(session).await,
+        TaskCommand::Show { id } => task::show(session, id).await,
+        TaskCommand::Pause { id } => task::set(session, id, TaskState::Paused).await,
+        TaskCommand::Resume { id } => task::set(session, id, TaskState::Running).await,
+        TaskCommand::Cancel { id } => task::set(session, id, TaskState::Cancelled).await,
+        TaskCommand::Limit { id, rate } => task::set_limit(session, id, rate).await,
+    }
+}
