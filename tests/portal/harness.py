@@ -11,18 +11,19 @@ import json
 import os
 import pathlib
 import shutil
-import socket
 import ssl
 import subprocess
+import sys
 import tempfile
 import time
-import urllib.parse
 import uuid
 import zoneinfo
 
 import boto3
 from botocore.config import Config
 
+sys.path.append(str(pathlib.Path(__file__).parents[1]))
+from launcher import DEADLINE_S, Processes, eventually
 from signing import SigningKey
 
 PORTAL = "https://127.0.0.1:8443"
@@ -33,23 +34,12 @@ S3 = "http://127.0.0.1:9000"
 GATEWAYS = ["http://127.0.0.1:9100", "http://127.0.0.1:9101"]
 # It differs from UTC, and has no summer time that would make an hour ambiguous.
 TIME_ZONE = "Indian/Reunion"
-# Only a test that fails waits this long.
-DEADLINE_S = 180
 
 
 @functools.cache
 def site():
     """The one site of this process."""
     return Site()
-
-
-def eventually(what, attempt):
-    """Waits until `attempt` returns a true value."""
-    end = time.monotonic() + DEADLINE_S
-    while not (result := attempt()):
-        assert time.monotonic() < end, f"waited in vain until {what}"
-        time.sleep(0.03)
-    return result
 
 
 def unique(prefix):
@@ -75,17 +65,13 @@ def toml(settings):
     return [f"{key} = {written(value)}" for key, value in settings.items() if value is not None]
 
 
-def is_listening(url):
-    address = urllib.parse.urlsplit(url)
-    with socket.socket() as probe:
-        return probe.connect_ex((address.hostname, address.port)) == 0
-
-
 class Site:
     def __init__(self):
         assert os.getpid() == 1, "run the tests under `unshare --mount --net --pid --fork --mount-proc`"
         self.dir = pathlib.Path(tempfile.mkdtemp())
-        self.cluster, self.processes = self.dir / "cluster", {}
+        self.cluster = self.dir / "cluster"
+        self.processes = Processes(self.dir)
+        self.log = self.processes.log
         self.sealing_key = self.cluster / "s3-1/sealing.key"
         self.keys = {algorithm: SigningKey(algorithm) for algorithm in ["RS256", "ES256"]}
         atexit.register(self.close)
@@ -119,29 +105,22 @@ class Site:
         """An operator's invitation, with its `code`, `link` and `id`."""
         return self.json("portal", "invite", tenant, name, "--role", role, "--url", PORTAL)
 
-    def start(self, name, words, is_ready):
-        """Starts a process, in place of an earlier one of that name."""
+    def start(self, name, words, url=None):
+        """Starts a process with a new log, in place of an earlier one of that name."""
         self.stop(name)
-        with open(self.dir / f"{name}.log", "w") as log:
-            process = self.processes[name] = subprocess.Popen(words, cwd=self.dir, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        eventually(f"{name} is ready", lambda: process.poll() is not None or is_ready())
-        assert process.poll() is None, f"{name} has ended: {self.log(name)}"
+        (self.dir / f"{name}.log").unlink(missing_ok=True)
+        self.processes.start(name, words)
+        self.processes.wait_until_ready(name, url)
 
     def stop(self, name):
-        if process := self.processes.pop(name, None):
+        if name in self.processes:
             # The supervisor has to stop its daemons.
-            (process.terminate if name == "cluster" else process.kill)()
-            process.wait()
-
-    def log(self, name):
-        return (self.dir / f"{name}.log").read_text()
+            self.processes.stop(name, kill=name != "cluster")
 
     def close(self):
         for name in reversed(list(self.processes)):
-            print(f"--- the end of the log of {name}", *self.log(name).splitlines()[-8:], sep="\n")
             self.stop(name)
-        for log in self.dir.glob("*/meta-*/log"):
-            assert "refused because of a bug" not in log.read_text(), log
+        self.processes.check_logs()
         shutil.rmtree(self.dir, ignore_errors=True)
 
     def make_certificates(self):
@@ -153,7 +132,7 @@ class Site:
 
     def start_cluster(self, program="cadoled", flags=()):
         words = [program, "dev", "--dir", self.cluster, "--metas=1", "--nodes-per-rack=1", *flags]
-        self.start("cluster", words, lambda: "Ctrl-C stops it" in self.log("cluster"))
+        self.start("cluster", words)
 
     def start_provider(self, pkce=True, **client):
         """Starts the provider with the present `keys`, and with changes to the portal's registration."""
@@ -161,7 +140,7 @@ class Site:
         client = {"client_id": CLIENT_ID, "client_secret": CLIENT_SECRET, **addresses, **client}
         settings = dict(issuer=ISSUER, acr=SECOND_FACTOR, pkce=pkce, client=client, keys=[key.jwk() for key in self.keys.values()])
         (self.dir / "provider.json").write_text(json.dumps(settings))
-        self.start("provider", ["node", pathlib.Path(__file__).with_name("provider.js")], lambda: is_listening(ISSUER))
+        self.start("provider", ["node", pathlib.Path(__file__).with_name("provider.js")], ISSUER)
 
     def start_gateway(self, number, **changes):
         """Starts `gateway-NUMBER`, with changes to its section [portal]."""
@@ -200,7 +179,7 @@ class Site:
 
     def start_daemon(self, name, program, settings, url):
         (self.dir / f"{name}.toml").write_text("\n".join(toml(settings)))
-        self.start(name, [program, "--config", f"{name}.toml"], lambda: is_listening(url))
+        self.start(name, [program, "--config", f"{name}.toml"], url)
 
 
 def moment():

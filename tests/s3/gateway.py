@@ -10,10 +10,12 @@ import hmac
 import http.client
 import json
 import os
+import pathlib
 import re
 import socket
 import ssl
 import subprocess
+import sys
 import time
 import typing
 import unittest
@@ -27,6 +29,9 @@ from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
+
+sys.path.append(str(pathlib.Path(__file__).parents[1]))
+from launcher import eventually
 
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 ENDPOINT = os.environ["ENDPOINT"]
@@ -178,15 +183,6 @@ def form_body(fields, data, after=None, filename="file.txt"):
     parts = lambda fields: b"".join(opening(name) + value.encode() + b"\r\n" for name, value in fields.items())
     file = opening("file", f'; filename="{filename}"') + data + b"\r\n"
     return parts(fields) + file + parts(after or {}) + f"--{BOUNDARY}--\r\n".encode()
-
-
-def eventually(what, attempt, seconds=60):
-    """Waits until `attempt` returns a true value."""
-    end = time.monotonic() + seconds
-    while not (result := attempt()):
-        assert time.monotonic() < end, f"waited in vain until {what}"
-        time.sleep(0.05)
-    return result
 
 
 def public_bucket():

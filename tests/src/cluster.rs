@@ -187,6 +187,11 @@ impl TestCluster {
         self.operator().await.tenant(tenant).bucket(BUCKET.parse().expect("a name"))
     }
 
+    /// Opens the bucket over this many new connections.
+    pub async fn buckets(&self, count: usize) -> Vec<Bucket<Host>> {
+        futures_util::future::join_all((0..count).map(|_| self.bucket())).await
+    }
+
     /// The address of a daemon.
     pub fn address(&self, name: &str) -> String {
         let metas = self.layout.metas.iter().map(|meta| (format!("meta-{}", meta.id), &meta.address));
@@ -248,39 +253,36 @@ impl TestCluster {
 
     /// Creates the files of another metadata server, with the settings of the first one, and returns its address.
     pub fn add_meta(&self, id: u64) -> String {
-        let name = format!("meta-{id}");
-        let address = free_address();
-        let issued = peer::issue(&self.ca(), &format!("meta/{id}"));
-        let certs = self.path().join("certs");
-        std::fs::copy(issued.certificate, certs.join(format!("{name}.crt"))).expect("copied");
-        std::fs::copy(issued.key, certs.join(format!("{name}.key"))).expect("copied");
-        let model = std::fs::read_to_string(self.config_of("meta-1")).expect("a configuration");
-        let text = model
-            .replace("meta-1", &name)
-            .replace("id = 1\n", &format!("id = {id}\n"))
-            .replace(&self.address("meta-1"), &address);
-        std::fs::create_dir(self.path().join(&name)).expect("made");
-        std::fs::write(self.config_of(&name), text).expect("written");
-        address
+        self.copy_first_daemon("meta", id)
     }
 
     /// Creates the files of another storage node in this rack, with the settings of the first one.
     pub fn add_node(&self, id: u64, rack: &str) {
-        let name = format!("node-{id}");
-        let issued = peer::issue(&self.ca(), &format!("node/{id}"));
+        self.copy_first_daemon("node", id);
+        self.configure(&format!("node-{id}"), |text| {
+            text.replace("rack = \"rack-1\"", &format!("rack = {rack:?}"))
+        });
+    }
+
+    /// Returns the address of the new daemon.
+    fn copy_first_daemon(&self, role: &str, id: u64) -> String {
+        let [first, name] = [1, id].map(|id| format!("{role}-{id}"));
+        let address = free_address();
+        let issued = peer::issue(&self.ca(), &format!("{role}/{id}"));
         let certs = self.path().join("certs");
         std::fs::copy(issued.certificate, certs.join(format!("{name}.crt"))).expect("copied");
         std::fs::copy(issued.key, certs.join(format!("{name}.key"))).expect("copied");
-        let model = std::fs::read_to_string(self.config_of("node-1")).expect("a configuration");
+        let model = std::fs::read_to_string(self.config_of(&first)).expect("a configuration");
         let text = model
-            .replace("node-1", &name)
+            .replace(&first, &name)
             .replace("id = 1\n", &format!("id = {id}\n"))
-            .replace("rack = \"rack-1\"", &format!("rack = \"{rack}\""))
-            .replace(&self.address("node-1"), &free_address());
-        for disk in model.lines().filter_map(|line| line.strip_prefix("path = \"")?.strip_suffix('"')) {
-            std::fs::create_dir_all(self.path().join(&name).join(disk)).expect("made");
+            .replace(&self.address(&first), &address);
+        let disks = model.lines().filter_map(|line| line.strip_prefix("path = \"")?.strip_suffix('"'));
+        for directory in disks.chain([""]) {
+            std::fs::create_dir_all(self.path().join(&name).join(directory)).expect("made");
         }
         std::fs::write(self.config_of(&name), text).expect("written");
+        address
     }
 
     /// Changes the configuration file of a daemon.

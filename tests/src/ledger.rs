@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::{Bucket, GetError};
+use futures_util::{StreamExt, stream};
 use os::Host;
 
 use crate::Content;
@@ -39,6 +40,29 @@ impl Ledger {
         Self::default()
     }
 
+    /// Puts and records an object of each size, `at_once` at a time.
+    pub async fn fill(
+        &mut self,
+        bucket: &Bucket<Host>,
+        sizes: impl IntoIterator<Item = u64>,
+        at_once: usize,
+    ) {
+        let puts = (self.keys.len() as u64..).zip(sizes).map(|(number, size)| async move {
+            let name = format!("fill/{number}");
+            let content = Content::new(number, size);
+            crate::put(bucket, &name, content).await.expect("a put of a cluster that can serve");
+            (name, content)
+        });
+        let mut puts = stream::iter(puts).buffer_unordered(at_once);
+        while let Some((name, content)) = puts.next().await {
+            self.acknowledge(&name, content);
+        }
+    }
+
+    pub(crate) fn key_count(&self) -> usize {
+        self.keys.len()
+    }
+
     /// Records the start of a put.
     pub fn begin(&mut self, key: &str, content: Content) {
         self.keys.entry(key.to_owned()).or_default().open.push(content);
@@ -63,7 +87,6 @@ impl Ledger {
 
     /// Reads every key back, several at a time.
     pub async fn read_back(&self, bucket: &Bucket<Host>) -> Verdict {
-        use futures_util::{StreamExt, stream};
         let reads =
             self.keys.iter().map(|(key, entry)| async move { (key, entry, crate::get(bucket, key).await) });
         let mut verdict = Verdict::default();

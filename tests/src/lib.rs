@@ -35,7 +35,7 @@ use std::sync::LazyLock;
 pub use cluster::{PLANTED_KEY, TestCluster, free_address, shape};
 pub use content::{Content, ContentSource, Random};
 pub use ledger::{Ledger, Verdict};
-pub use load::Load;
+pub use load::{Load, SIZES};
 pub use objects::{BUCKET, TIMEOUT, get, get_range, key, put, put_with};
 
 /// The absolute path of `tests` in the repository. It is not compiled in, because `.ci/run` uses compiled tests in another place.

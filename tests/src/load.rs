@@ -1,4 +1,4 @@
-//! Clients that use all operations of a service. None of their operations may fail.
+//! Clients that work on a cluster during a test. None of their operations may fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use crate::{Content, Ledger, Random, TestCluster, get, key, put_with};
 
 /// Sizes of objects that are inline, replicated, or part of a stripe.
-const SIZES: [u64; 5] = [100, 5_000, 60_000, 300_000, 1_500_000];
+pub const SIZES: [u64; 5] = [100, 5_000, 60_000, 300_000, 1_500_000];
 /// Number of keys of each client.
 const KEYS: u64 = 40;
 /// Operations must continue to succeed within this time, whatever happens to one daemon.
@@ -24,6 +24,12 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Load {
     shared: Arc<Progress>,
     clients: Vec<JoinHandle<()>>,
+}
+
+#[derive(Clone, Copy)]
+enum Work {
+    Mixed,
+    Writes(&'static [u64]),
 }
 
 #[derive(Default)]
@@ -36,26 +42,36 @@ struct Progress {
 }
 
 impl Load {
-    /// Starts `count` clients, each with its own connection and keys.
-    pub async fn start(cluster: &TestCluster, count: u64) -> Self {
-        Self::paced(cluster, count, Duration::ZERO).await
+    /// Starts `count` clients that use all operations, each with its own connection and keys. They pause before each operation.
+    pub async fn mixed(cluster: &TestCluster, count: usize, pause: Duration) -> Self {
+        Self::start(cluster.buckets(count).await, Ledger::new(), Work::Mixed, pause)
     }
 
-    /// Like [`start`](Self::start), with a pause before each operation.
-    pub async fn paced(cluster: &TestCluster, count: u64, pause: Duration) -> Self {
-        let shared = Arc::new(Progress::default());
-        let mut clients = Vec::new();
-        for number in 0..count {
+    /// Starts a client for each connection, which adds objects of these sizes to the ledger.
+    pub fn writers(
+        buckets: Vec<Bucket<Host>>,
+        ledger: Ledger,
+        sizes: &'static [u64],
+        pause: Duration,
+    ) -> Self {
+        Self::start(buckets, ledger, Work::Writes(sizes), pause)
+    }
+
+    fn start(buckets: Vec<Bucket<Host>>, ledger: Ledger, work: Work, pause: Duration) -> Self {
+        // An aborted put may still commit, so a later load on the same ledger uses other keys.
+        let earlier = ledger.key_count();
+        let shared = Arc::new(Progress { ledger: ledger.into(), ..Progress::default() });
+        let start = |(number, bucket)| {
             let client = Client {
-                bucket: cluster.bucket().await,
-                prefix: format!("load/{number}/"),
-                random: Random::new(number * 1_000_000),
+                bucket,
+                prefix: format!("load/{earlier}-{number}/"),
+                random: Random::new(number * 1_000_000 + earlier as u64),
                 shared: shared.clone(),
                 versions: BTreeMap::new(),
             };
-            clients.push(tokio::spawn(client.work(pause)));
-        }
-        Self { shared, clients }
+            tokio::spawn(client.work(work, pause))
+        };
+        Self { clients: (0_u64..).zip(buckets).map(start).collect(), shared }
     }
 
     /// Waits until `more` further operations have succeeded, and prints the duration of the slowest one since the last
@@ -63,7 +79,7 @@ impl Load {
     pub async fn go_on(&self, more: u64, when: &str) {
         let (start, from) = (Instant::now(), self.shared.done.load(Ordering::Relaxed));
         while self.shared.done.load(Ordering::Relaxed) < from + more {
-            self.check(when);
+            fail_if_any(&lock(&self.shared.failures), when);
             assert!(start.elapsed() < TIMEOUT, "{when}: operations neither succeed nor fail");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -79,17 +95,25 @@ impl Load {
         }
         let Progress { ledger, done, failures, .. } = &*self.shared;
         fail_if_any(&lock(failures), when);
+        assert_ne!(done.load(Ordering::Relaxed), 0, "{when}: no operation has run");
         eprintln!("{when}: {} operations succeeded, and none failed", done.load(Ordering::Relaxed));
         std::mem::take(&mut *lock(ledger))
     }
 
-    fn check(&self, when: &str) {
-        fail_if_any(&lock(&self.shared.failures), when);
+    /// Ends the clients at once, as if their machine had died. Their last operations may have failed.
+    pub async fn abort(self) -> Ledger {
+        self.clients.iter().for_each(JoinHandle::abort);
+        futures_util::future::join_all(self.clients).await;
+        std::mem::take(&mut *lock(&self.shared.ledger))
     }
 }
 
 fn fail_if_any(failures: &[String], when: &str) {
     assert!(failures.is_empty(), "{when}: operations failed:\n{}", failures.join("\n"));
+}
+
+fn under(precondition: Precondition) -> PutOptions {
+    PutOptions { precondition, ..PutOptions::default() }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -106,16 +130,24 @@ struct Client {
 }
 
 impl Client {
-    async fn work(mut self, pause: Duration) {
+    async fn work(mut self, work: Work, pause: Duration) {
         while !self.shared.stop.load(Ordering::Relaxed) {
             tokio::time::sleep(pause).await;
-            let name = format!("{}{}", self.prefix, self.random.below(KEYS));
+            let number = match work {
+                Work::Mixed => self.random.below(KEYS),
+                Work::Writes(_) => self.versions.len() as u64,
+            };
+            let name = format!("{}{number}", self.prefix);
             let start = Instant::now();
-            let (what, outcome) = match self.random.below(10) {
-                0 => ("list", self.list().await),
-                1 | 2 => ("delete", self.delete(&name).await),
-                3..6 => ("get", self.get(&name).await),
-                _ => ("put", self.put(&name).await),
+            let (what, outcome) = match (work, self.random.below(10)) {
+                (Work::Writes(sizes), _) => (
+                    "put",
+                    self.put(&name, sizes[self.versions.len() % sizes.len()], Precondition::None).await,
+                ),
+                (_, 0) => ("list", self.list().await),
+                (_, 1 | 2) => ("delete", self.delete(&name).await),
+                (_, 3..6) => ("get", self.get(&name).await),
+                _ => ("put", self.put_conditionally(&name).await),
             };
             if let Err(error) = outcome {
                 // After a failure, the state of the object is unknown.
@@ -129,20 +161,23 @@ impl Client {
     }
 
     /// Puts an object under a condition that holds. Before that, sometimes tries a condition that does not hold.
-    async fn put(&mut self, name: &str) -> Result<(), String> {
+    async fn put_conditionally(&mut self, name: &str) -> Result<(), String> {
         let size = SIZES[usize::try_from(self.random.below(5)).expect("below 5")];
-        let content = Content::new(self.random.number(), size);
         let (holds, fails) = match self.versions.get(name) {
             Some((version, _)) => (Precondition::IfVersion(*version), Precondition::IfAbsent),
             None => (Precondition::IfAbsent, Precondition::IfVersion(Version(1))),
         };
-        let under = |precondition| PutOptions { precondition, ..PutOptions::default() };
         if self.random.below(5) == 0 {
-            match put_with(&self.bucket, name, content, under(fails)).await {
+            match put_with(&self.bucket, name, Content::new(0, size), under(fails)).await {
                 Err(PutError::PreconditionFailed(_)) => {}
                 other => return Err(format!("{fails:?} does not hold, and the answer is {other:?}")),
             }
         }
+        self.put(name, size, holds).await
+    }
+
+    async fn put(&mut self, name: &str, size: u64, holds: Precondition) -> Result<(), String> {
+        let content = Content::new(self.random.number(), size);
         lock(&self.shared.ledger).begin(name, content);
         let receipt = put_with(&self.bucket, name, content, under(holds)).await;
         let receipt = receipt.map_err(|error| format!("{holds:?}: {error}"))?;

@@ -8,11 +8,9 @@ import json
 import os
 import pathlib
 import shutil
-import socket
-import subprocess
 import tomllib
 
-from sites import eventually, run
+from sites import Processes, eventually, run
 
 FILES = pathlib.Path(os.environ["RELEASE_FILES"])
 RELEASED = pathlib.Path(os.environ["RELEASED"])
@@ -41,7 +39,8 @@ class ArchivedSite:
     def __init__(self, directory, programs):
         self.dir = directory
         self.programs = programs
-        self.processes = {}
+        self.processes = Processes(directory)
+        self.stop = self.processes.stop
 
     def ctl(self, line, status=0, user="clusterctl"):
         return run(f"{self.programs}/clusterctl --config {user}.toml {line}", status, cwd=self.dir)
@@ -53,9 +52,7 @@ class ArchivedSite:
         eventually(f"`{line}` succeeds", lambda: self.ctl(line, None).returncode == 0)
 
     def spawn(self, name, line):
-        with open(self.dir / f"{name}.log", "a") as log:
-            streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
-            self.processes[name] = subprocess.Popen(line.split(), cwd=self.dir, env={"TOKIO_WORKER_THREADS": "1"}, **streams)
+        self.processes.start(name, line.split(), {"TOKIO_WORKER_THREADS": "1"})
 
     def start(self, *names, programs=None):
         """Starts daemons, and waits until they listen."""
@@ -66,40 +63,21 @@ class ArchivedSite:
             config = tomllib.loads((self.dir / name / f"{role}.toml").read_text())
             addresses[name] = config.get(role, config)["listen"]
         for name, address in addresses.items():
-            eventually(f"{name} listens", lambda: self.listens(name, address))
-
-    def listens(self, name, address):
-        assert self.processes[name].poll() is None, f"{name} has ended"
-        host, port = address.split(":")
-        with socket.socket() as probe:
-            return probe.connect_ex((host, int(port))) == 0
+            self.processes.wait_until_ready(name, f"//{address}")
 
     def start_dev(self):
         """Runs `cadoled dev`, and returns its greeting."""
         self.spawn("dev", f"{self.programs}/cadoled dev --dir {self.dir}")
-        said = (self.dir / "dev.log").read_text
-        eventually("`cadoled dev` is ready", lambda: "Ctrl-C stops it" in said() or self.processes["dev"].poll() is not None)
-        assert self.processes["dev"].poll() is None, said()
-        return said()
+        self.processes.wait_until_ready("dev")
+        return self.processes.log("dev")
 
     def wait_until_readable(self):
         """The stored map has all disks as up before their nodes have opened them, so only a proof can tell."""
         self.retry("prove")
 
-    def stop(self, *names):
-        """Stops these processes, or all of them."""
-        stopping = [self.processes.pop(name) for name in names or list(self.processes)]
-        for process in stopping:
-            process.terminate()
-        for process in stopping:
-            process.wait()
-
     def close(self):
         self.stop()
-        for log in self.dir.glob("*.log"):
-            print(f"--- the end of {log}", *log.read_text().splitlines()[-8:], sep="\n")
-        for log in self.dir.glob("**/meta-*/log"):
-            assert "refused because of a bug" not in log.read_text(), log
+        self.processes.check_logs()
 
     def compare_objects(self):
         """Reads all objects that the release stored, through the library and through the gateway."""

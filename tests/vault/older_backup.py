@@ -1,5 +1,6 @@
 """The restore of a backup whose shards a recoding has released, by "Backups" in docs/recode.md."""
 
+import json
 import os
 import shutil
 
@@ -37,6 +38,7 @@ class OlderBackup(Way):
         main.ctl(back_up)
         drill = "clusterctl --config alice.toml meta drill copy --key-file backup.key --scratch ."
         eventually("the old shards go", lambda: main.run(drill, None).returncode == FAILED)
+        eventually("all old shards are gone", lambda: not json.loads(main.run("clusterctl --config alice.toml --json status", None).stdout)["redundancy"]["garbage_extents"])
         main.kill("meta")
         shutil.rmtree(main.dir / "meta")
         self.assertIn("has to rebuild", main.ctl("meta restore copy --key-file backup.key --server meta.toml --scratch . --yes"))
@@ -45,10 +47,14 @@ class OlderBackup(Way):
         eventually("both nodes return", lambda: len(main.json("node ls")) == 2)
         main.retry("salvage --dry-run")
 
-        main.ctl("scrub start --yes")
+        self.assertTrue(main.json("scrub start --yes")["shards_missing"])
         health = lambda: main.run("clusterctl --config alice.toml --json health", None).stdout
         eventually("health asks for a salvage", lambda: "which rebuilds data" in health())
         self.assertIn("can be rebuilt", main.ctl("salvage --dry-run"))
+        refused = main.run("clusterctl --config alice.toml meta salvage --yes", FAILED)
+        self.assertIn("your certificate is older", refused.stdout + refused.stderr)
+        main.grant("operator", "alice", "alice")
+        main.give_sealing_key("s3.key")
         self.assertIn("rebuilt from its recoded shards", main.ctl("salvage --yes"))
         self.assertTrue([customer.history(key) for key in "abc"] == [[small, large], [large + small], [large]])
         self.assertEqual((customer.versions()[:3], customer.lock("a", VersionId=locked)), (versions, lock))

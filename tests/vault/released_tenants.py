@@ -1,4 +1,4 @@
-"""Tenants that a release removed, by docs/protection.md, "Removed tenants". RELEASED names the directory with the older programs."""
+"""Tenants that a release removed, by docs/restore.md, "Removed tenants". RELEASED names the directory with the older programs."""
 
 from record import CHOSEN, VERSIONED, Record
 from released_sites import CURRENT, FINALIZE, RELEASED, setUpModule  # noqa: F401

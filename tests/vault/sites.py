@@ -8,16 +8,17 @@ import json
 import os
 import pathlib
 import shutil
-import socket
 import subprocess
+import sys
 import tempfile
 import time
 import unittest
 
+sys.path.append(str(pathlib.Path(__file__).parents[1]))
+from launcher import DEADLINE_S, Processes, eventually
+
 META, NODE, GATEWAY, SECOND_NODE = 7101, 7102, 7103, 7104
 TENANT = "dijon"
-# Only a test that fails waits this long.
-DEADLINE_S = 180
 # Exit statuses of clusterctl.
 FAILED, PROBLEM, NEEDS_APPROVAL = 1, 4, 6
 
@@ -28,15 +29,6 @@ def run(line, status=0, **options):
     print(f"{time.strftime('%T')} $ {line}\n{done.stdout}{done.stderr}", end="")
     assert status in [None, done.returncode], f"`{line}` ended with {done.returncode}, not {status}: {done.stdout}{done.stderr}"
     return done
-
-
-def eventually(what, attempt):
-    """Waits until `attempt` returns a true value."""
-    end = time.monotonic() + DEADLINE_S
-    while not (result := attempt()):
-        assert time.monotonic() < end, f"waited in vain until {what}"
-        time.sleep(0.1)
-    return result
 
 
 def create_network():
@@ -64,7 +56,7 @@ class Site:
         self.endpoint = f"https://{self.host}:{GATEWAY}"
         self.profile = f"rs-{data_shards}-1"
         self.path = os.environ["PATH"]
-        self.processes = {}
+        self.processes = Processes(self.dir)
 
     def within(self, line):
         return f"nsenter --net=/run/netns/{self.name} {line}"
@@ -90,22 +82,14 @@ class Site:
         self.ctl(f"approve {pending['request']} --yes", user="bob")
 
     def start(self, name, line):
-        with open(self.dir / f"{name}.log", "a") as log:
-            streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
-            self.processes[name] = subprocess.Popen(self.within(line).split(), cwd=self.dir, env={"PATH": self.path}, **streams)
+        self.processes.start(name, self.within(line).split(), {"PATH": self.path})
 
     def kill(self, *names):
-        """Kills these processes, or all of them."""
-        for name in names or list(self.processes):
-            process = self.processes.pop(name)
-            process.kill()
-            process.wait()
+        self.processes.stop(*names, kill=True)
 
     def destroy(self):
         self.kill()
-        for log in self.dir.glob("*.log"):
-            print(f"--- the end of {log}", *log.read_text().splitlines()[-15:], sep="\n")
-            assert "refused because of a bug" not in log.read_text(), log
+        self.processes.check_logs()
         if self.dir.exists():
             shutil.rmtree(self.dir)
 
@@ -183,17 +167,12 @@ class Site:
             config.write_text(settings + self.issue("gateway", "s3", "certs"))
             self.give_sealing_key("s3.key")
         self.start("gateway", "cadole-s3 --config s3.toml")
-        eventually("the gateway listens", self.gateway_listens)
+        self.processes.wait_until_ready("gateway", self.endpoint)
 
     def give_sealing_key(self, file):
         """Names the file in the configurations of both operators."""
         for config in [self.dir / "alice.toml", self.dir / "bob.toml"]:
             config.write_text(config.read_text().split("[s3]")[0] + f'[s3]\nsealing_key = "{file}"\n')
-
-    def gateway_listens(self):
-        assert self.processes["gateway"].poll() is None, "the gateway has ended"
-        with socket.socket() as probe:
-            return probe.connect_ex((self.host, GATEWAY)) == 0
 
     def new_key(self, options=""):
         made = self.json(f"s3 key add {options}")

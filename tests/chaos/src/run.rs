@@ -9,19 +9,17 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use proto::wire::Duty;
 use rustix::process::Signal;
 use simhost::Stream;
 
 use crate::arguments::Arguments;
-use crate::cluster::{Cluster, DEADLINE, GUEST, Machine, Role, SECRET, access_key, disks};
+use crate::cluster::{Cluster, GUEST, Machine, Role, SECRET, access_key};
 use crate::faults;
 use crate::journal::{Finding, Journal, NO_VERDICT, Promise, worst};
 use crate::load::{Load, WORKERS};
 use crate::page::Page;
 use crate::sandbox::{self, Abilities};
 use crate::schedule::{Kind, RACKS, Schedule, Victim};
-use crate::system::retry;
 
 /// The time without faults before each round, in which the clients write.
 const CALM: Duration = Duration::from_secs(2);
@@ -192,12 +190,9 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits until the cluster is whole. The cluster gives up a disk with many errors, which an operator has to take back.
+    /// Waits until the cluster is whole.
     fn heal(&self) -> anyhow::Result<()> {
-        let status = retry(DEADLINE, || self.cluster.status())?;
-        for disk in disks(&status).filter(|disk| disk.duty() == Duty::Failed) {
-            self.cluster.operate(&format!("disk undrain {}", disk.id))?;
-        }
+        faults::replace_failed_disks(self.cluster)?;
         self.cluster.wait_until_whole()
     }
 
@@ -205,8 +200,8 @@ impl Run<'_> {
         let cluster = self.cluster;
         cluster.journal.tell("waiting for the repairs, and reading every shard");
         self.heal()?;
-        // A busy machine may make a node suspect during a proof.
-        retry(DEADLINE / 8, || cluster.clusterctl("prove --all"))
+        cluster
+            .clusterctl("prove --all")
             .map_err(|error| Promise::HEALS.broken(format!("clusterctl prove --all: {error}")))?;
         cluster.journal.tell("killing a rack, and reading every version");
         Machine::end(&cluster.select(Victim::Rack(Stream::new(self.seed).index(RACKS))), Signal::KILL)?;

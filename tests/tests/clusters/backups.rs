@@ -101,14 +101,14 @@ async fn salvage(cluster: &TestCluster) {
     assert!(get(&bucket, "deleted").await.is_err());
 }
 
-fn lose_disks(cluster: &TestCluster, names: &[&str]) {
+pub(crate) fn lose_disks(cluster: &TestCluster, names: &[&str]) {
     for name in names {
         cluster.kill(name);
         fs::remove_dir_all(cluster.path().join(name).join("data")).expect("removed");
     }
 }
 
-async fn start_empty(cluster: &TestCluster, names: [&str; 2]) {
+pub(crate) async fn start_empty(cluster: &TestCluster, names: [&str; 2]) {
     for name in names {
         cluster.start_again(name);
         eventually("the server listens", async || std::net::TcpStream::connect(cluster.address(name)).ok())

@@ -1,19 +1,15 @@
 //! Processes are killed, frozen, wiped and damaged while clients read and write.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use cadoled::dev::Shape;
 use client::{Bucket, GetError, GetOptions, ObjectStat, PutOptions};
-use futures_util::{StreamExt, stream};
 use os::Host;
 use proto::wire::request::Call;
 use proto::{ExtentId, MetaId, Role, wire};
 use tests::peer::Peer;
-use tests::{Content, ContentSource, Ledger, Random, TestCluster, get, key, put, shape, shards};
-use tokio::task::JoinHandle;
+use tests::{Content, ContentSource, Ledger, Load, Random, TestCluster, get, key, put, shape, shards};
 
 /// Longest time until all lost redundancy is restored, on a busy machine. Includes failure detection, repair and moves.
 const HEALING: Duration = Duration::from_secs(120);
@@ -21,24 +17,6 @@ const HEALING: Duration = Duration::from_secs(120);
 const RECOVERY: Duration = Duration::from_secs(60);
 /// Sizes for each storage class: inline, replicated, part of a stripe, more than a stripe.
 const SIZES: [u64; 6] = [100, 5_000, 60_000, 300_000, 1_500_000, 5_000_000];
-
-/// Puts `count` objects of mixed sizes, a few at a time, and records them in the ledger.
-async fn fill(bucket: &Bucket<Host>, ledger: &mut Ledger, prefix: &str, count: usize) {
-    let objects: Vec<(String, Content)> = (0..count)
-        .map(|i| {
-            let seed = prefix.bytes().fold(i as u64, |seed, byte| seed * 31 + u64::from(byte));
-            (format!("{prefix}/{i}"), Content::new(seed, SIZES[i % SIZES.len()]))
-        })
-        .collect();
-    let puts = objects.iter().map(|(name, content)| async move {
-        put(bucket, name, *content).await.map(|receipt| (name, *content, receipt))
-    });
-    let mut puts = stream::iter(puts).buffer_unordered(4);
-    while let Some(done) = puts.next().await {
-        let (name, content, _) = done.expect("a put of a cluster that can serve");
-        ledger.acknowledge(name, content);
-    }
-}
 
 /// A whole rack dies. All objects can be read, and puts succeed with receipts that do not promise too much. The rack
 /// returns, redundancy is restored, and then another rack may die.
@@ -48,7 +26,7 @@ async fn a_rack_is_lost_and_then_another() {
     let operator = cluster.operator().await;
     let bucket = cluster.bucket().await;
     let mut ledger = Ledger::new();
-    fill(&bucket, &mut ledger, "before", 18).await;
+    ledger.fill(&bucket, SIZES.repeat(3), 4).await;
 
     cluster.kill("rack-2");
     ledger.check(&bucket, "rack-2 just died").await;
@@ -103,139 +81,29 @@ fn tolerable(stat: &ObjectStat, dead: &BTreeSet<&str>) -> (u32, u32) {
     if stat.is_inline { (1, 1) } else { (disks, racks) }
 }
 
-/// Writers that continue through all faults.
-struct Writers {
-    ledger: Arc<Mutex<Ledger>>,
-    progress: Arc<Mutex<Progress>>,
-    stop: Arc<AtomicBool>,
-    tasks: Vec<JoinHandle<()>>,
-}
-
-/// The times at which puts were acknowledged.
-struct Progress {
-    last: Instant,
-    longest_gap: Duration,
-    acknowledged: u64,
-    failed: u64,
-}
-
-impl Writers {
-    /// Starts `count` writers, each with its own connection and keys.
-    async fn start(cluster: &TestCluster, count: u64, prefix: &str, ledger: Ledger) -> Self {
-        let now = Instant::now();
-        let progress = Progress { last: now, longest_gap: Duration::ZERO, acknowledged: 0, failed: 0 };
-        let mut writers = Self {
-            ledger: Arc::new(Mutex::new(ledger)),
-            progress: Arc::new(Mutex::new(progress)),
-            stop: Arc::default(),
-            tasks: Vec::new(),
-        };
-        for writer in 0..count {
-            let bucket = cluster.bucket().await;
-            let (ledger, progress, stop) =
-                (writers.ledger.clone(), writers.progress.clone(), writers.stop.clone());
-            let prefix = format!("{prefix}/{writer}");
-            writers.tasks.push(tokio::spawn(async move {
-                write_on(&bucket, &prefix, writer, &ledger, &progress, &stop).await;
-            }));
-        }
-        writers
-    }
-
-    fn acknowledged(&self) -> u64 {
-        self.progress.lock().expect("not poisoned").acknowledged
-    }
-
-    /// Waits until `more` further puts are acknowledged.
-    async fn wait_for(&self, more: u64, what: &str) {
-        let (start, from) = (Instant::now(), self.acknowledged());
-        while self.acknowledged() < from + more {
-            assert!(start.elapsed() < RECOVERY, "no more puts are acknowledged: {what}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
-
-    /// Lets each writer finish its put, then returns the ledger.
-    async fn finish(self) -> Ledger {
-        self.stop.store(true, Ordering::Relaxed);
-        for task in self.tasks {
-            task.await.expect("a writer");
-        }
-        std::mem::take(&mut *self.ledger.lock().expect("not poisoned"))
-    }
-
-    /// Aborts the writers immediately, as if their machine had died too.
-    async fn abort(self) -> Ledger {
-        for task in self.tasks {
-            task.abort();
-            // Waiting for an aborted task returns an error.
-            let _ = task.await;
-        }
-        std::mem::take(&mut *self.ledger.lock().expect("not poisoned"))
-    }
-}
-
-async fn write_on(
-    bucket: &Bucket<Host>,
-    prefix: &str,
-    writer: u64,
-    ledger: &Mutex<Ledger>,
-    progress: &Mutex<Progress>,
-    stop: &AtomicBool,
-) {
-    let mut round = 0_usize;
-    while !stop.load(Ordering::Relaxed) {
-        // After a put without an acknowledgement, the key is not used again: the object may still appear later.
-        let (name, seed) = (format!("{prefix}/{round}"), writer * 1_000_000 + round as u64);
-        let content = Content::new(seed, SIZES[round % 5]);
-        ledger.lock().expect("not poisoned").begin(&name, content);
-        let outcome = put(bucket, &name, content).await;
-        let mut progress = progress.lock().expect("not poisoned");
-        match outcome {
-            Ok(_) => {
-                ledger.lock().expect("not poisoned").acknowledge(&name, content);
-                progress.acknowledged += 1;
-                progress.longest_gap = progress.longest_gap.max(progress.last.elapsed());
-                progress.last = Instant::now();
-            }
-            Err(error) => {
-                progress.failed += 1;
-                eprintln!("{name}: {error}");
-            }
-        }
-        round += 1;
-    }
+async fn writers(cluster: &TestCluster, count: usize, ledger: Ledger) -> Load {
+    Load::writers(cluster.buckets(count).await, ledger, &tests::SIZES, Duration::ZERO)
 }
 
 /// Each metadata server in turn, the leader first, is killed while clients write. Writes continue with the other two
-/// servers, no acknowledged object is lost, and the killed server returns. The test prints the longest gap.
+/// servers, no acknowledged object is lost, and the killed server returns. The test prints the slowest put.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "nightly: it is slow, and the simulator and the chaos test make the same faults"]
 async fn metadata_servers_are_killed_in_turn() {
     let cluster = TestCluster::start(shape()).await;
     let operator = cluster.operator().await;
-    let writers = Writers::start(&cluster, 4, "turn", Ledger::new()).await;
-    writers.wait_for(20, "in good health").await;
+    let writers = writers(&cluster, 4, Ledger::new()).await;
+    writers.go_on(20, "in good health").await;
     let leader = cluster.leader(&operator).await;
     let mut order = cluster.names("metas");
     order.sort_by_key(|name| *name != leader);
     for name in order {
-        let led = cluster.leader(&operator).await == name;
         cluster.kill(&name);
-        writers.wait_for(30, &format!("{name} is dead")).await;
+        writers.go_on(30, &format!("{name} is dead")).await;
         cluster.start_again(&name);
         cluster.wait_for(&operator, RECOVERY, &format!("{name} follows again"), all_members_follow).await;
-        let mut progress = writers.progress.lock().expect("not poisoned");
-        eprintln!(
-            "killed {name}{}: the longest time without an acknowledged put was {} ms",
-            if led { ", the leader" } else { "" },
-            progress.longest_gap.as_millis()
-        );
-        progress.longest_gap = Duration::ZERO;
     }
-    let failed = writers.progress.lock().expect("not poisoned").failed;
-    let ledger = writers.finish().await;
-    assert_eq!(failed, 0, "puts failed though a majority was always there");
+    let ledger = writers.finish("a majority was always there").await;
     ledger.check(&cluster.bucket().await, "after each metadata server was killed").await;
 }
 
@@ -262,19 +130,20 @@ fn all_members_follow(status: &wire::GetStatusReply) -> Option<String> {
 async fn a_leader_that_stops_hands_over() {
     let cluster = TestCluster::start(shape()).await;
     let operator = cluster.operator().await;
-    let writers = Writers::start(&cluster, 2, "handover", Ledger::new()).await;
-    writers.wait_for(10, "in good health").await;
-    writers.progress.lock().expect("not poisoned").longest_gap = Duration::ZERO;
+    let writers = writers(&cluster, 2, Ledger::new()).await;
+    writers.go_on(10, "in good health").await;
     let leader = cluster.leader(&operator).await;
     let start = Instant::now();
     let status = cluster.stop(&leader).expect("it ran");
     eprintln!("{leader} stopped within {} ms", start.elapsed().as_millis());
     assert!(status.success(), "{leader} ended with {status}:\n{}", cluster.log_of(&leader));
-    writers.wait_for(20, "the leader stopped").await;
-    let gap = writers.progress.lock().expect("not poisoned").longest_gap;
-    eprintln!("the longest time without an acknowledged put was {} ms", gap.as_millis());
+    writers.go_on(20, "the leader stopped").await;
     assert_ne!(cluster.leader(&operator).await, leader);
-    writers.finish().await.check(&cluster.bucket().await, "after the leader stopped").await;
+    writers
+        .finish("the leader stopped")
+        .await
+        .check(&cluster.bucket().await, "after the leader stopped")
+        .await;
     for name in cluster.names("nodes") {
         let status = cluster.stop(&name).expect("it ran");
         assert!(status.success(), "{name} ended with {status}:\n{}", cluster.log_of(&name));
@@ -289,15 +158,14 @@ async fn everything_is_killed_repeatedly() {
     let mut random = Random::start("everything_is_killed_repeatedly");
     let mut ledger = Ledger::new();
     for round in 0..tests::cases("CADOLE_CLUSTER_KILLS", 5) {
-        let writers = Writers::start(&cluster, 4, &format!("round-{round}"), ledger).await;
+        let writers = writers(&cluster, 4, ledger).await;
         tokio::time::sleep(Duration::from_millis(100 + random.below(1500))).await;
         cluster.kill("all");
-        let acknowledged = writers.acknowledged();
         ledger = writers.abort().await;
         cluster.start_again("all");
         let operator = cluster.operator().await;
         let took = cluster.wait_for(&operator, RECOVERY, "all nodes are up again", nodes_not_up).await;
-        let when = format!("round {round}: {acknowledged} puts, killed, back after {} ms", took.as_millis());
+        let when = format!("round {round}: killed, back after {} ms", took.as_millis());
         ledger.check(&cluster.bucket().await, &when).await;
     }
     let operator = cluster.operator().await;
@@ -323,7 +191,7 @@ async fn any_two_nodes_are_gone_and_then_three() {
     let operator = cluster.operator().await;
     let bucket = cluster.bucket().await;
     let mut ledger = Ledger::new();
-    fill(&bucket, &mut ledger, "pairs", 12).await;
+    ledger.fill(&bucket, SIZES.repeat(2), 4).await;
     let mut pairs: Vec<(u32, u32)> = (1..=6).flat_map(|a| (a + 1..=6).map(move |b| (a, b))).collect();
     let mut random = Random::start("pairs of nodes");
     for _ in 0..tests::cases("CADOLE_NODE_PAIRS", 2) {
@@ -601,7 +469,7 @@ async fn metadata_servers_catch_up_and_are_replaced() {
     let leader = cluster.leader(&operator).await;
     let follower = cluster.names("metas").into_iter().find(|name| *name != leader).expect("three");
     cluster.kill(&follower);
-    many_small(&bucket, &mut ledger, "lag", 3000).await;
+    ledger.fill(&bucket, vec![20; 3000], 64).await;
     cluster.start_again(&follower);
     cluster.wait_for(&operator, RECOVERY, "the lagging server follows", all_members_follow).await;
 
@@ -611,7 +479,7 @@ async fn metadata_servers_catch_up_and_are_replaced() {
     cluster.start_again(&follower);
     // The other servers need time to notice that the server responds again, and to send it the missing entries.
     tokio::time::sleep(Duration::from_secs(10)).await;
-    many_small(&bucket, &mut ledger, "with-wiped", 50).await;
+    ledger.fill(&bucket, vec![20; 50], 64).await;
     let told = cluster.log_of(&follower);
     assert!(told.contains("it has lost its data"), "{told}");
     let status = operator.admin().status().await.expect("status");
@@ -619,7 +487,7 @@ async fn metadata_servers_catch_up_and_are_replaced() {
     let silent: Vec<u64> = silent.filter_map(|member| Some(member.member.as_ref()?.id)).collect();
     assert_eq!(silent, [TestCluster::number(&follower)], "the wiped server must not count: {status:?}");
     cluster.kill(&follower);
-    many_small(&bucket, &mut ledger, "wiped", 50).await;
+    ledger.fill(&bucket, vec![20; 50], 64).await;
 
     // A new server replaces it.
     let address = cluster.add_meta(4);
@@ -635,16 +503,6 @@ async fn metadata_servers_catch_up_and_are_replaced() {
 
     // The new member counts: with another server dead, the majority needs it.
     cluster.kill(&leader);
-    many_small(&bucket, &mut ledger, "after", 50).await;
+    ledger.fill(&bucket, vec![20; 50], 64).await;
     ledger.check(&bucket, "the new server is part of the majority").await;
-}
-
-async fn many_small(bucket: &Bucket<Host>, ledger: &mut Ledger, prefix: &str, count: u64) {
-    let objects: Vec<_> = (0..count).map(|i| (format!("{prefix}/{i}"), Content::new(i, 20))).collect();
-    let puts = objects.iter().map(|(name, content)| put(bucket, name, *content));
-    let outcomes: Vec<_> = stream::iter(puts).buffered(64).collect().await;
-    for ((name, content), outcome) in objects.iter().zip(outcomes) {
-        outcome.expect("a put of a cluster that can serve");
-        ledger.acknowledge(name, *content);
-    }
 }

@@ -1,4 +1,4 @@
-//! A cluster grows from one machine to six racks under load, by the commands of docs/tasks.md.
+//! A cluster grows from one machine to six racks under load, by the commands of docs/nodes.md.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ async fn from_one_machine_to_six_racks() {
     ctl(&cluster, "profile create rs-4-2 --k 4 --m 2 --failure-domain disk");
     ctl(&cluster, "tenant create demo");
     ctl(&cluster, "bucket create files --profile rs-4-2");
-    let load = Load::paced(&cluster, 2, Duration::from_millis(100)).await;
+    let load = Load::mixed(&cluster, 2, Duration::from_millis(100)).await;
     load.go_on(100, "one machine").await;
     cluster.run("profile set rs-4-2 --failure-domain rack --yes").failed_with(&["add 2 racks"]);
     prove(&cluster, 0);

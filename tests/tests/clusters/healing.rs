@@ -2,81 +2,25 @@
 //! Meanwhile clients write, and the metadata leader and `clusterctl` are killed.
 
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use cadoled::dev::Shape;
-use futures_util::{StreamExt, stream};
 use serde_json::Value;
 use tests::program::{self, Said};
-use tests::{Content, Ledger, TestCluster, put, shape, shards};
-use tokio::task::JoinHandle;
+use tests::{Ledger, Load, TestCluster, shape, shards};
 
 /// Longest duration of a task, on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(180);
 const POLL: Duration = Duration::from_millis(200);
-const SIZES: [u64; 5] = [100, 5_000, 60_000, 300_000, 1_500_000];
 
-/// A client that writes until it is told to stop, with the ledger of its objects.
-struct Writer {
-    ledger: Arc<Mutex<Ledger>>,
-    stop: Arc<AtomicBool>,
-    task: JoinHandle<(u64, u64)>,
+/// A client that pauses after each put, so that small disks do not fill up.
+async fn writer(cluster: &TestCluster, ledger: Ledger, pause: Duration) -> Load {
+    Load::writers(cluster.buckets(1).await, ledger, &tests::SIZES, pause)
 }
 
-impl Writer {
-    /// Starts the writer. It pauses after each put, so that small disks do not fill up.
-    async fn start(cluster: &TestCluster, ledger: Ledger, pause: Duration) -> Self {
-        let (ledger, stop) = (Arc::new(Mutex::new(ledger)), Arc::new(AtomicBool::new(false)));
-        let bucket = cluster.bucket().await;
-        let (book, stopped) = (ledger.clone(), stop.clone());
-        let task = tokio::spawn(async move {
-            let (mut written, mut failed) = (0_u64, 0_u64);
-            while !stopped.load(Ordering::Relaxed) {
-                let (name, round) = (format!("writer/{written}-{failed}"), written + failed);
-                let size = SIZES[usize::try_from(round % 5).expect("small")];
-                let content = Content::new(1_000_000 + round, size);
-                book.lock().expect("not poisoned").begin(&name, content);
-                match put(&bucket, &name, content).await {
-                    Ok(_) => {
-                        book.lock().expect("not poisoned").acknowledge(&name, content);
-                        written += 1;
-                    }
-                    Err(error) => {
-                        eprintln!("{name}: {error}");
-                        failed += 1;
-                    }
-                }
-                tokio::time::sleep(pause).await;
-            }
-            (written, failed)
-        });
-        Self { ledger, stop, task }
-    }
-
-    /// Stops the writer, fails if any put failed, and returns the ledger.
-    async fn finish(self, when: &str) -> Ledger {
-        self.stop.store(true, Ordering::Relaxed);
-        let (written, failed) = self.task.await.expect("a writer");
-        eprintln!("{when}: {written} puts, {failed} failed");
-        assert!(written > 0 && failed == 0, "{when}: {written} puts, {failed} failed");
-        std::mem::take(&mut *self.ledger.lock().expect("not poisoned"))
-    }
-}
-
-async fn fill(cluster: &TestCluster, count: u64, size: u64) -> Ledger {
-    let (bucket, mut ledger) = (cluster.bucket().await, Ledger::new());
-    let objects: Vec<_> = (0..count).map(|i| (format!("before/{i}"), Content::new(i, size))).collect();
-    let puts = objects.iter().map(|(name, content)| {
-        let bucket = &bucket;
-        async move { (name, content, put(bucket, name, *content).await) }
-    });
-    let mut puts = stream::iter(puts).buffer_unordered(4);
-    while let Some((name, content, receipt)) = puts.next().await {
-        receipt.expect("a put of a cluster that can serve");
-        ledger.acknowledge(name, *content);
-    }
+async fn fill(cluster: &TestCluster, count: usize, size: u64) -> Ledger {
+    let mut ledger = Ledger::new();
+    ledger.fill(&cluster.bucket().await, vec![size; count], 4).await;
     ledger
 }
 
@@ -147,7 +91,7 @@ fn disks_of(cluster: &TestCluster, node: u64) -> Vec<Value> {
 async fn a_node_is_drained_and_removed() {
     let cluster = TestCluster::start(shape()).await;
     let ledger = fill(&cluster, 40, 2_000_000).await;
-    let writer = Writer::start(&cluster, ledger, Duration::ZERO).await;
+    let writer = writer(&cluster, ledger, Duration::ZERO).await;
 
     run(&cluster, "node rm 1 --yes").failed_with(&["clusterctl node drain 1"]);
     run(&cluster, "node drain 1").failed_with(&["--yes"]);
@@ -203,7 +147,7 @@ async fn disks_are_rebalanced_after_nodes_join() {
         disks.as_array().expect("disks").iter().filter(|disk| disk["health"] == "up").count() == 18
     })
     .await;
-    let writer = Writer::start(&cluster, ledger, Duration::from_millis(200)).await;
+    let writer = writer(&cluster, ledger, Duration::from_millis(200)).await;
 
     run(&cluster, "rebalance").failed_with(&["--yes"]);
     let plan = json(&cluster, "rebalance --dry-run");

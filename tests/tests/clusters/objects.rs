@@ -465,7 +465,7 @@ async fn odd_keys_and_deleted_trees() {
     for given in ["files/doomed", "files/doomed/", "files/doomed/*"] {
         let hint = ctl(&cluster, &["rm", given]).ok();
         assert!(hint.out.contains("did not exist"), "{hint:?}");
-        assert!(hint.err.contains("clusterctl object rm --recursive files/doomed\n"), "{hint:?}");
+        assert!(hint.err.contains("clusterctl object rm --recursive files/doomed --config "), "{hint:?}");
     }
     let tree = ctl(&cluster, &["get", "files/doomed", "nowhere"]);
     assert!(tree.code == Some(3) && tree.err.contains("object get --recursive files/doomed DIR"), "{tree:?}");

@@ -19,13 +19,13 @@ fn a_plan_needs_no_cluster() {
     let printed = plan(options).ok().out;
     assert!(printed.starts_with(output), "the manual differs from\n{printed}");
 
-    let small = "--data 100TB --objects 1e7 --disk 20TB";
+    let small = "--data 100TB --objects 1e7 --disk-size 20TB";
     assert_eq!(plan(&format!("{small} --racks 3 --json")).ok().json()["recommended"], "rs-8-4");
     assert!(plan(&format!("{small} --racks 3 --html fr")).ok().out.contains("<html lang=\"fr\">"));
     plan(&format!("{small} --racks 1")).failed_with(&["possible with 3 racks", "--failure-domain node"]);
     plan(&format!("{small} --racks 1 --failure-domain node")).ok();
     plan(small).failed_with(&["to plan without one, add --racks"]);
-    plan("--data 100TB --objects 1e7 --racks 3 --disk 20").failed_with(&["give it a unit"]);
+    plan("--data 100TB --objects 1e7 --racks 3 --disk-size 20").failed_with(&["give it a unit"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 use std::fs;
 
 use cadoled::dev::Shape;
-use tests::{Content, TestCluster, put, shape, shards};
+use tests::{Content, TestCluster, eventually, program, put, shape, shards};
 
 /// A drain ends with a proof, each verdict has its exit status, and only an unchanged report verifies without the cluster.
 #[tokio::test(flavor = "multi_thread")]
@@ -13,6 +13,19 @@ async fn reports_are_made_and_verified() {
     let passed = cluster.run("prove --all --json --report passed.json").ok().json();
     assert_eq!(passed["report"]["confidence"]["percent"], 100);
     cluster.run("prove --report passed.json").failed_with(&["exists"]);
+
+    let mut slow = cluster.clusterctl();
+    slow.current_dir(cluster.path()).args("prove --all --limit 1KB/s --resume progress".split(' '));
+    let slow = program::Running::start(&mut slow);
+    let progress = cluster.path().join("progress");
+    let is_saved = async || fs::read_to_string(&progress).ok().filter(|text| text.contains("began_ms"));
+    let saved = eventually("a group has passed", is_saved).await;
+    drop(slow);
+    cluster.run("prove --resume progress").failed_with(&["another check"]);
+    cluster.run("prove --resume passed.json").failed_with(&["no progress"]);
+    let resumed = &cluster.run("prove --all --json --resume progress").ok().json()["report"];
+    assert_eq!(resumed["counts"], passed["report"]["counts"]);
+    assert!(saved.contains(&resumed["began_ms"].to_string()) && !progress.exists());
 
     let shard = shards::all(cluster.path()).remove(0);
     shard.damage(shard.content.0);

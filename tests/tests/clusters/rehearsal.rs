@@ -1,8 +1,6 @@
 //! A ransomware attack on nearly full disks, and the recovery by the runbooks of the manual.
 
 use std::process::Command;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cadoled::dev::{Access, Shape};
@@ -11,7 +9,7 @@ use os::Host;
 use proto::Timestamp;
 use serde_json::{Value, json};
 use tests::program::{self, Said};
-use tests::{Content, Ledger, TestCluster, eventually, put, shape};
+use tests::{Ledger, Load, TestCluster, eventually, shape};
 
 /// The access key and the time of the runbook's example.
 const EXAMPLE_KEY: &str = "STOLEN-KEY";
@@ -63,21 +61,13 @@ impl Rehearsal {
         // The profile stores 6 bytes for 4.
         let missing = capacity * 70 / 100 * 4 / 6 - admin.status().await.expect("a status").object_bytes;
         let mut ledger = Ledger::new();
-        for seed in 0..missing.div_ceil(OBJECT_BYTES) {
-            write(bucket, &mut ledger, &format!("old/{seed}"), Content::new(seed, OBJECT_BYTES)).await;
-        }
+        ledger.fill(bucket, (0..missing.div_ceil(OBJECT_BYTES)).map(|_| OBJECT_BYTES), 1).await;
         ledger
     }
 }
 
 fn text(value: &Value) -> &str {
     value.as_str().expect("a text")
-}
-
-async fn write(bucket: &Bucket<Host>, ledger: &mut Ledger, key: &str, content: Content) {
-    ledger.begin(key, content);
-    put(bucket, key, content).await.expect("the other tenant is never refused");
-    ledger.acknowledge(key, content);
 }
 
 /// The commands in the first block of a runbook, without the name of the program, and with the answer to their questions.
@@ -87,7 +77,7 @@ fn runbook(page: &str, title: &str, time: &str) -> Vec<String> {
     let (_, section) = page.split_once(&format!("## {title}")).expect("the runbook");
     let command = |line: &str| {
         let command = line.split('#').next()?.trim().strip_prefix("$ clusterctl ")?;
-        let asks = command.starts_with("restore") || command.starts_with("cert");
+        let asks = command.starts_with("tenant restore") || command.starts_with("cert");
         Some(command.replace(EXAMPLE_TIME, time) + if asks { " --yes" } else { "" })
     };
     section.split("```").nth(1).expect("its commands").lines().filter_map(command).collect()
@@ -104,18 +94,12 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     rehearsal.s3("friday", &own);
     let other = cluster.client("tenant/demo").await.tenant("demo".parse().expect("a name"));
     let other = other.bucket(tests::BUCKET.parse().expect("a name"));
-    let mut ledger = rehearsal.fill(&other).await;
-    let is_over = Arc::new(AtomicBool::new(false));
-    let writer = tokio::spawn({
-        let (other, is_over) = (other.clone(), is_over.clone());
-        async move {
-            for seed in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-                write(&other, &mut ledger, &format!("new/{seed}"), Content::new(seed, 8_000)).await;
-                tokio::time::sleep(Duration::from_millis(200)).await;
-            }
-            ledger
-        }
-    });
+    let writer = Load::writers(
+        vec![other.clone()],
+        rehearsal.fill(&other).await,
+        &[8_000],
+        Duration::from_millis(200),
+    );
 
     let refusal = rehearsal.s3("attack", &stolen).out;
     assert!(refusal.contains("no room for more deleted data"), "{refusal}");
@@ -129,7 +113,7 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     cluster.run(&format!("--tenant dijon undelete share --as-of {time} --yes")).failed_with(&[
         "READ-ME",
         "after 1 day",
-        "clusterctl restore dijon",
+        "clusterctl tenant restore dijon",
     ]);
 
     let late = text(&incident["restore"]).trim_start_matches("clusterctl ");
@@ -141,12 +125,14 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     for command in commands {
         let said = cluster.run(&command.replace(EXAMPLE_KEY, text(&stolen["id"]))).ok();
         eprintln!("{command}\n{}{}", said.err, said.out);
-        assert_eq!(command.starts_with("thaw"), said.err.contains("expiry resumes in dijon/share: \"town\""));
+        assert_eq!(
+            command.starts_with("tenant thaw"),
+            said.err.contains("expiry resumes in dijon/share: \"town\"")
+        );
     }
     rehearsal.s3("monday", &own);
     assert!(cluster.problems().iter().all(|problem| problem["code"] != "MASS_DELETION"));
-    is_over.store(true, Ordering::Relaxed);
-    writer.await.expect("all its writes succeeded").check(&other, "after the attack").await;
+    writer.finish("the other tenant").await.check(&other, "after the attack").await;
 
     purge_and_copy(&rehearsal, time).await;
     limit_deletions(&rehearsal, text(&own["id"]));
@@ -217,8 +203,9 @@ async fn stolen_certificates_are_stopped() {
     let actor = &cluster.run("--json incident dijon").ok().json()["actors"][0];
     assert_eq!(actor["actor"]["identity"], "tenant/dijon");
     let time = Timestamp::from_millis(actor["first_ms"].as_u64().expect("a time") - 1).to_exact_string();
+    cluster.run("--tenant demo cert revoke-all tenant/dijon --yes").failed_with(&["belongs to tenant dijon"]);
     cluster.run("cert revoke-all tenant/djion --yes").failed_with(&["no tenant djion"]);
-    for command in runbook("security.md", "A stolen tenant certificate", &time) {
+    for command in runbook("certificates.md", "A stolen tenant certificate", &time) {
         cluster.run(&command).ok();
     }
     wait_until_revoked(&thief).await;
@@ -228,7 +215,7 @@ async fn stolen_certificates_are_stopped() {
     for line in ["cert revoke certs/meta-1.crt --yes", "protect full-disks purge-early --yes"] {
         assert_eq!(run_as(&thief, line).code, Some(6), "{line} waits for a second operator");
     }
-    for command in runbook("security.md", "A stolen operator certificate", &time) {
+    for command in runbook("certificates.md", "A stolen operator certificate", &time) {
         run_as(&alice, &command).ok();
     }
     wait_until_revoked(&thief).await;

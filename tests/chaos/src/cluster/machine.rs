@@ -67,6 +67,7 @@ impl Machine {
             run(words("cc -shared -fPIC -o hang.so hang.c").current_dir(&home))?;
         }
         let volume = |folder: String| Volume {
+            is_damaged: false.into(),
             image: images.map(|images| images.join(format!("{name}-{folder}"))),
             path: home.join(folder),
         };

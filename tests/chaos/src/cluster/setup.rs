@@ -144,7 +144,9 @@ impl Cluster {
         }
         self.wait_until_whole()?;
         self.create_profile(PROFILES[0])?;
-        for (tenant, buckets) in [(TENANT, &["plain", "versioned", "salvaged"][..]), (GUEST, &["files"])] {
+        for (tenant, buckets) in
+            [(TENANT, &["plain", "versioned", "unversioned", "salvaged"][..]), (GUEST, &["files"])]
+        {
             self.operate(&format!("tenant create {tenant}"))?;
             for bucket in buckets {
                 self.operate(&format!("--tenant {tenant} bucket create {bucket} --profile {}", PROFILES[0]))?;

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -22,11 +23,14 @@ pub(crate) struct Volume {
     pub(super) path: PathBuf,
     /// The file behind the loop device.
     pub(super) image: Option<PathBuf>,
+    /// A fault has made reads of a running node fail, so the cluster may mark the disk as failed.
+    pub(crate) is_damaged: AtomicBool,
 }
 
 impl Volume {
     /// Creates the volume, or replaces it with an empty one.
     pub(crate) fn format(&self) -> anyhow::Result<()> {
+        self.is_damaged.store(false, Ordering::SeqCst);
         if self.path.exists() {
             self.unmount()?;
             fs::remove_dir_all(&self.path)?;
@@ -82,6 +86,7 @@ impl Volume {
 
     /// Inverts up to `count` written bytes of the disk's log, and returns their places.
     pub(crate) fn rot(&self, count: u64, draws: &Stream) -> anyhow::Result<Vec<String>> {
+        self.is_damaged.store(true, Ordering::SeqCst);
         let names =
             fs::read_dir(&self.path)?.flatten().filter_map(|entry| entry.file_name().into_string().ok());
         let mut segments: Vec<String> = names.filter(|name| name.starts_with("seg-")).collect();

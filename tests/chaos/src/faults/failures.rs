@@ -110,6 +110,7 @@ impl Injection<'_> {
         let (_claims, node, number) = (self.claim(), self.victim()?, self.draws.index(DISKS));
         self.begin(&format!(", disk-{number}"));
         let disk = &node.volumes[number];
+        disk.is_damaged.store(true, std::sync::atomic::Ordering::SeqCst);
         disk.fail()?;
         if self.fault.kind == Kind::DiskErrors {
             self.last()?;

@@ -16,6 +16,7 @@ use crate::journal::Span;
 use crate::load::Load;
 use crate::schedule::{Fault, Kind, Round, Victim};
 use crate::system::lock;
+pub(crate) use procedures::replace_failed_disks;
 
 /// Runs a round to its end.
 pub(crate) fn run(round: &Round, cluster: &Cluster, load: &Load) -> anyhow::Result<()> {

@@ -2,6 +2,7 @@
 //!
 //! A procedure never waits for the cluster while it has claimed a machine: another fault may need that machine to end.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -11,7 +12,7 @@ use proto::wire;
 use rustix::process::Signal;
 
 use super::Injection;
-use crate::cluster::{DEADLINE, GRACE, Machine, PROFILES, Role, Volume, disks};
+use crate::cluster::{Cluster, DEADLINE, GRACE, Machine, PROFILES, Role, Volume, disks};
 use crate::journal::Promise;
 use crate::schedule::{DISKS, Kind};
 use crate::system::retry;
@@ -31,34 +32,9 @@ impl Injection<'_> {
     }
 
     pub(super) fn replace_disk(&self) -> anyhow::Result<()> {
-        let (cluster, node, number) = (self.cluster, self.victim()?, self.draws.index(DISKS));
-        let (volume, name) = (&node.volumes[number], format!("disk-{number}"));
-        let find = || {
-            let status = cluster.status()?;
-            let mut there =
-                disks(&status).filter(|disk| u64::from(disk.node) == node.id() && disk.name == name);
-            anyhow::Ok(there.next().map(|disk| disk.id))
-        };
-        let id = retry(DEADLINE, find)?.context("the node lacks the disk")?;
-        self.begin(&format!(", {name}"));
-        if self.fault.kind == Kind::ReplaceDisk {
-            cluster.operate(&format!("disk replace {id} --yes --no-wait"))?;
-            retry(DEADLINE, || {
-                ensure!(find()?.is_none(), Promise::PROCEDURES.broken(format!("disk {id} is not retired")));
-                Ok(())
-            })?;
-        }
-        let claims = self.claim();
-        volume.fail()?;
-        // A plain directory cannot be pulled from a running node.
-        if volume.is_mounted() {
-            volume.format()?
-        } else {
-            node.restart(|| volume.format())?
-        }
-        drop(claims);
-        cluster.operate(&format!("disk replace {id} --yes"))?;
-        cluster.operate("rebalance --yes")
+        let number = self.draws.index(DISKS);
+        self.begin(&format!(", disk-{number}"));
+        replace_disk(self.cluster, self.victim()?, number, self.fault.kind == Kind::ReplaceDisk)
     }
 
     pub(super) fn revoke(&self) -> anyhow::Result<()> {
@@ -190,8 +166,8 @@ impl Injection<'_> {
         first.start()?;
         cluster.of(Role::Node).try_for_each(|node| node.restart(|| Ok(())))?;
         drop(rest);
+        cluster.operate(&format!("meta salvage --bucket salvaged --prefix {key} --yes"))?;
         cluster.operate("scrub start --yes")?;
-        cluster.operate(&format!("salvage --bucket salvaged --prefix {key} --yes"))?;
         cluster.operate(&format!("object get salvaged/{key} late"))?;
         ensure!(
             fs::read(cluster.dir.join("late"))? == late,
@@ -222,4 +198,51 @@ impl Injection<'_> {
             cluster.start_gateways()
         }
     }
+}
+
+/// Replaces the disks that the cluster has marked as failed. It may do that only to a disk that a fault has damaged.
+pub(crate) fn replace_failed_disks(cluster: &Cluster) -> anyhow::Result<()> {
+    let status = retry(DEADLINE, || cluster.status())?;
+    for disk in disks(&status).filter(|disk| disk.duty() == wire::Duty::Failed) {
+        let node = cluster
+            .of(Role::Node)
+            .find(|node| node.id() == u64::from(disk.node))
+            .context("an unknown node")?;
+        let number: usize = disk.name.trim_start_matches("disk-").parse()?;
+        ensure!(
+            node.volumes[number].is_damaged.load(Ordering::SeqCst),
+            Promise::HEALS.broken(format!("disk {} is intact, and was marked as failed", disk.id))
+        );
+        replace_disk(cluster, node, number, true)?;
+    }
+    Ok(())
+}
+
+/// A disk that works is drained first.
+fn replace_disk(cluster: &Cluster, node: &Machine, number: usize, works: bool) -> anyhow::Result<()> {
+    let (volume, name) = (&node.volumes[number], format!("disk-{number}"));
+    let find = || {
+        let status = cluster.status()?;
+        let mut there = disks(&status).filter(|disk| u64::from(disk.node) == node.id() && disk.name == name);
+        anyhow::Ok(there.next().map(|disk| disk.id))
+    };
+    let id = retry(DEADLINE, find)?.context("the node lacks the disk")?;
+    if works {
+        cluster.operate(&format!("disk replace {id} --yes --no-wait"))?;
+        retry(DEADLINE, || {
+            ensure!(find()?.is_none(), Promise::PROCEDURES.broken(format!("disk {id} is not retired")));
+            Ok(())
+        })?;
+    }
+    let claim = node.claim();
+    volume.fail()?;
+    // A plain directory cannot be pulled from a running node.
+    if volume.is_mounted() {
+        volume.format()?
+    } else {
+        node.restart(|| volume.format())?
+    }
+    drop(claim);
+    cluster.operate(&format!("disk replace {id} --yes"))?;
+    cluster.operate("rebalance --yes")
 }

@@ -41,7 +41,7 @@ pub(super) struct Answer {
 }
 
 impl Endpoint {
-    pub(super) fn new(address: &str, ca: &Path, is_http1: bool) -> anyhow::Result<Self> {
+    pub(super) fn new(address: &str, bucket: &str, ca: &Path, is_http1: bool) -> anyhow::Result<Self> {
         let root = reqwest::Certificate::from_pem(&std::fs::read(ca)?)?;
         let builder = reqwest::Client::builder()
             .no_proxy()
@@ -52,7 +52,15 @@ impl Endpoint {
             if is_http1 { builder.http1_only() } else { builder.http2_keep_alive_interval(TIMEOUT / 4) };
         let credential =
             AwsCredential { key_id: access_key(TENANT), secret_key: SECRET.to_owned(), token: None };
-        Ok(Self { client: builder.build()?, bucket: format!("https://{address}/versioned"), credential })
+        Ok(Self { client: builder.build()?, bucket: format!("https://{address}/{bucket}"), credential })
+    }
+
+    /// Reads one page of a listing.
+    pub(super) async fn list(&self, query: &str) -> anyhow::Result<Answer> {
+        let answer =
+            self.send(Method::GET, &format!("?{query}"), &Vec::new(), Bytes::new()).await?.success()?;
+        anyhow::ensure!(answer.is_complete, "{}: the listing broke off", answer.request);
+        Ok(answer)
     }
 
     /// Sends a request once. `target` is a key with its query.
@@ -120,8 +128,19 @@ impl Answer {
 
     /// The text of the first XML element with this name, with its entities.
     pub(super) fn element(&self, name: &str) -> anyhow::Result<String> {
+        self.elements(name)
+            .into_iter()
+            .next()
+            .with_context(|| format!("{}: the answer lacks {name}", self.request))
+    }
+
+    /// The texts of all XML elements with this name.
+    pub(super) fn elements(&self, name: &str) -> Vec<String> {
         let body = String::from_utf8_lossy(&self.body);
-        let text = body.split_once(&format!("<{name}>")).and_then(|(_, rest)| rest.split('<').next());
-        text.map(str::to_owned).with_context(|| format!("{}: the answer lacks {name}", self.request))
+        body.split(&format!("<{name}>"))
+            .skip(1)
+            .filter_map(|rest| rest.split('<').next())
+            .map(str::to_owned)
+            .collect()
     }
 }

@@ -1,12 +1,14 @@
 //! The load: clients of the library and of S3, which work on the same few keys at the same time.
 //!
 //! The keys change as the run goes on, so that the history of each key stays short, and old objects live through many
-//! faults. S3 uses the versioned bucket, because its version ids are the versions that the checkers need.
+//! faults. S3 shares only the versioned bucket with the library,
+//! because its version ids are the versions that the checkers need.
 
 mod book;
 mod http;
 mod library;
 mod s3;
+mod unversioned;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
@@ -23,6 +25,7 @@ use crate::system::{lock, retry};
 use book::{Book, PLAIN, VERSIONED};
 use library::Library;
 use s3::{S3, Upload};
+use unversioned::Unversioned;
 
 /// The number of concurrent clients. Half of them use S3.
 pub(crate) const WORKERS: usize = 8;
@@ -38,6 +41,8 @@ pub(crate) struct Load {
     libraries: Vec<Library>,
     /// A client for each gateway.
     gateways: Vec<S3>,
+    /// Only the last worker uses this client.
+    unversioned: Unversioned,
     /// Each operation holds this lock for reading.
     gate: RwLock<()>,
     is_over: AtomicBool,
@@ -47,16 +52,19 @@ impl Load {
     pub(crate) fn new(cluster: &Arc<Cluster>) -> anyhow::Result<Self> {
         let book = Arc::new(Book::new(cluster.journal.clone()));
         let (mut libraries, mut gateways) = (Vec::new(), Vec::new());
+        let mut unversioned = Unversioned::default();
         for (number, gateway) in (1..).zip(cluster.of(Role::Gateway)) {
             let tenant = cluster.connect(&format!("tenant/{TENANT}"), TIMEOUT)?.tenant(TENANT.parse()?);
             let (plain, versioned) = (tenant.bucket("plain".parse()?), tenant.bucket("versioned".parse()?));
             libraries.push(Library { book: book.clone(), number, plain, versioned });
-            let endpoint =
-                http::Endpoint::new(&gateway.address(), &cluster.dir.join("ca/ca.crt"), number == 1)?;
-            gateways.push(S3 { book: book.clone(), number: 10 + number, endpoint });
+            let endpoint = |bucket| {
+                http::Endpoint::new(&gateway.address(), bucket, &cluster.dir.join("ca/ca.crt"), number == 1)
+            };
+            unversioned.endpoints.push(endpoint("unversioned")?);
+            gateways.push(S3 { book: book.clone(), number: 10 + number, endpoint: endpoint("versioned")? });
         }
         let (gate, is_over) = Default::default();
-        Ok(Self { cluster: cluster.clone(), book, libraries, gateways, gate, is_over })
+        Ok(Self { cluster: cluster.clone(), book, libraries, gateways, unversioned, gate, is_over })
     }
 
     /// Runs the operations of one client until the load ends. All clients together begin up to `rate` operations a second.
@@ -76,6 +84,9 @@ impl Load {
                 (has_s3 && worker >= WORKERS / 2, worker % self.gateways.len(), journal.now());
             let bucket = if is_s3 || has_s3 && draws.chance(400_000) { VERSIONED } else { PLAIN };
             let result = self.book.current_key(bucket, draws).and_then(|key| match is_s3 {
+                true if worker == WORKERS - 1 && draws.chance(500_000) => {
+                    self.perform(self.unversioned.any(draws))
+                }
                 true => self.perform(self.gateways[index].any(&key, draws)),
                 false => self.perform(self.libraries[index].any(&key, draws)),
             });
@@ -159,6 +170,13 @@ impl Load {
                 PLAIN => self.libraries[0].get(key, None).await,
                 _ => self.gateways[0].get(key, None).await,
             })?;
+        }
+        if self.cluster.of(Role::Gateway).all(Machine::is_in_service) {
+            for key in unversioned::KEYS {
+                self.insist(Promise::DURABLE, key, async || {
+                    self.unversioned.get(&self.unversioned.endpoints[0], key).await
+                })?;
+            }
         }
         versions.iter().try_for_each(|kept| {
             self.insist(Promise::DURABLE, &kept.to_string(), async || {

@@ -101,7 +101,7 @@ impl S3 {
         let (book, choice) = (&self.book, draws.below(20));
         let taken = match choice {
             0..=1 => book.take(draws, |kept| may_be_copied(kept, key)),
-            2..=3 => book.take(draws, |_| true),
+            2..=3 | 15 => book.take(draws, |_| true),
             // Deleting a version below the newest one does not change the register of its key.
             4..=7 => book
                 .take(draws, |kept| book.newest(&kept.key).is_some_and(|(newest, _)| newest > kept.version)),
@@ -113,6 +113,7 @@ impl S3 {
         let result = match choice {
             0..=1 => self.put(key, self.draw_upload(key, Some(&kept), draws)).await,
             2..=3 => self.get_version(&kept).await,
+            15 => self.list_version(&kept).await,
             _ if kept.is_locked => self.delete_version(&kept).await,
             _ => return self.delete_version(&kept).await,
         };
@@ -241,6 +242,25 @@ impl S3 {
             found.value == Some(kept.value),
             Promise::BYTES.broken(format!("{kept} was read as {found:?}"))
         );
+        Ok(())
+    }
+
+    /// The listing of a key's versions has this version exactly once, while other clients add and delete versions between its pages.
+    async fn list_version(&self, kept: &Kept) -> anyhow::Result<()> {
+        let name = kept.key.name.as_str();
+        let mut ids = Vec::new();
+        let mut markers = String::new();
+        loop {
+            let page = self.endpoint.list(&format!("versions=&max-keys=4&prefix={name}{markers}")).await?;
+            ids.extend(page.elements("VersionId"));
+            if page.element("IsTruncated")? != "true" {
+                break;
+            }
+            markers =
+                format!("&key-marker={name}&version-id-marker={}", page.element("NextVersionIdMarker")?);
+        }
+        let count = ids.iter().filter(|id| u64::from_str_radix(id, 16) == Ok(kept.version.0)).count();
+        ensure!(count == 1, Promise::ORDER.broken(format!("{kept} is listed {count} times: {ids:?}")));
         Ok(())
     }
 

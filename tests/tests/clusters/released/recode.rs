@@ -36,7 +36,7 @@ async fn the_cluster_of_0_3_is_recoded() {
     cluster.run(BACKUP).ok();
     program::run(Command::new("cp").args(["-r", "later", "copy"]).current_dir(cluster.path())).ok();
 
-    let load = Load::paced(&cluster, 2, Duration::from_millis(100)).await;
+    let load = Load::mixed(&cluster, 2, Duration::from_millis(100)).await;
     load.go_on(30, "before the recoding").await;
     let begun = ctl(&cluster, &format!("{RECODE} --limit 1MB/s --yes --no-wait"));
     assert_eq!(["tolerates_before", "tolerates_after"].map(|name| &begun["plan"][name]["disks"]), [2, 3]);

@@ -75,7 +75,7 @@ async fn upgrade(release: &str, route: Route) {
     };
     use_gateways();
 
-    let load = Load::start(&cluster, 3).await;
+    let load = Load::mixed(&cluster, 3, Duration::ZERO).await;
     let rolling = Rolling { operator, load, clusterctl: programs.join("clusterctl"), cluster };
     let metas = [["meta-1"], ["meta-2"], ["meta-3"]];
     let nodes = [["node-1"], ["node-2"], ["node-3"], ["node-4"], ["node-5"], ["node-6"]];
