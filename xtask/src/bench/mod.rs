@@ -123,7 +123,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let programs = || run::build(profile, &run::CLUSTER);
     match &arguments.command {
         Command::Meta { options } => {
-            let programs = run::build(profile, &["bench-meta", "cadoled"])?;
+            let programs = run::build(profile, &["bench-meta", "cadoled", "clusterctl"])?;
             println!("{}", machine());
             let mut bench = Process::new(programs.join("bench-meta"));
             run::check(

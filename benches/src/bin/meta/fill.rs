@@ -21,7 +21,7 @@ use proto::prost::Message;
 use proto::{BucketId, GroupId, MetaId, Timestamp, wire};
 
 use crate::model::{self, DISKS, Founded, NODES, Objects};
-use crate::server::FIRST_ADDRESS;
+use crate::server::address;
 
 const PAGE_ROWS: usize = 4096;
 /// The objects of each pass, as thousandths.
@@ -77,7 +77,7 @@ pub(crate) async fn run(dir: &Path, objects: Objects) -> anyhow::Result<()> {
     // Files that have reached the last level without a merge are rewritten once, after the first read.
     writer.restore.replica()?.read(|_, _| ());
     wait_for_compactions().await?;
-    let member = wire::Member { id: 1, address: FIRST_ADDRESS.to_owned(), voter: true };
+    let member = wire::Member { id: 1, address: address(1), voter: true };
     writer.restore.finish(&[member], OsClock::new().wall()).await?;
     eprintln!("filled in {:.0} s", began.elapsed().as_secs_f64());
     Ok(())

@@ -9,6 +9,7 @@
 #![allow(missing_docs, clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 
 mod fill;
+mod followers;
 mod load;
 mod model;
 mod one_key;
@@ -41,7 +42,7 @@ struct Arguments {
     /// The number of objects, such as 1e7. Each takes about 250 bytes of the disk.
     #[arg(long, default_value = "1e6", value_parser = number)]
     objects: u64,
-    /// The measurements; without this, all but `restore`, `one-key` and `versions`.
+    /// The measurements; without this, all but `followers`, `restore`, `one-key` and `versions`.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
     /// The length of each measurement under load.
@@ -71,6 +72,8 @@ enum Part {
     Connections,
     /// An empty server joins under load. Needs the disk space once more.
     CatchUp,
+    /// Three servers: two catch up, the leader changes, and a backup is made and restored. Needs four times the disk space.
+    Followers,
     /// A tenant with a tenth of the objects is deleted under load.
     Deletion,
     /// A client deletes a tenth of the objects, and their tenant is restored under load.
@@ -88,7 +91,8 @@ enum Part {
 impl Arguments {
     fn wants(&self, part: Part) -> bool {
         self.only.contains(&part)
-            || self.only.is_empty() && ![Part::Restore, Part::OneKey, Part::Versions].contains(&part)
+            || self.only.is_empty()
+                && ![Part::Followers, Part::Restore, Part::OneKey, Part::Versions].contains(&part)
     }
 
     fn length(&self) -> Duration {

@@ -49,7 +49,7 @@ impl Founded {
                 incarnation: 1,
                 site: "main".into(),
                 rack: format!("rack-{}", node % RACKS),
-                address: format!("node-{node}.invalid:7200"),
+                address: format!("127.0.0.23:{}", 7200 + node),
                 disks: (node..=disks).step_by(nodes as usize).map(disk).collect(),
             }))?;
         }

@@ -19,17 +19,18 @@ use tokio::time::sleep;
 use crate::load::{COMMITS_PER_S, Client, milliseconds};
 use crate::model::{self, Objects};
 use crate::peers::{Certificates, Peer};
-use crate::server::{self, SECOND_ADDRESS, Server};
-use crate::{Arguments, Part, fill, one_key};
+use crate::server::{self, Server};
+use crate::{Arguments, Part, fill, followers, one_key};
 
 /// The parts in their order. A part may leave the server with more to do, so the larger changes come last.
-pub(crate) const WITH_SERVER: [Part; 7] = [
+pub(crate) const WITH_SERVER: [Part; 8] = [
     Part::Load,
     Part::Connections,
     Part::Questions,
     Part::Restore,
     Part::OneKey,
     Part::Deletion,
+    Part::Followers,
     Part::CatchUp,
 ];
 /// Commits at a time, when their highest rate is measured.
@@ -41,12 +42,12 @@ const DELETED_MAX: u64 = 300_000;
 pub(crate) const COMMITS_BESIDE_DELETION: u32 = 200;
 
 /// A server with its callers.
-struct Bench<'a> {
-    arguments: &'a Arguments,
-    dir: PathBuf,
-    certificates: Certificates,
-    operator: Peer,
-    client: Arc<Client>,
+pub(crate) struct Bench<'a> {
+    pub(crate) arguments: &'a Arguments,
+    pub(crate) dir: PathBuf,
+    pub(crate) certificates: Certificates,
+    pub(crate) operator: Peer,
+    pub(crate) client: Arc<Client>,
     /// The nodes, which end with this.
     _nodes: JoinSet<()>,
 }
@@ -76,7 +77,7 @@ pub(crate) async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let limit = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: limit, maximum: limit })?;
 
-    let certificates = Certificates::new(&dir)?;
+    let certificates = Certificates::new(&dir, arguments.wants(Part::Followers))?;
     let (tls, operator) = (certificates.issue("meta/1")?, certificates.peer("operator/bench")?);
     let mut server = start(arguments, &data, &tls, &operator, "first start").await?;
     let bench = Bench::connect(arguments, dir.clone(), certificates, operator).await?;
@@ -97,7 +98,11 @@ pub(crate) async fn run(arguments: &Arguments) -> anyhow::Result<()> {
                 bench.set_grace(model::GRACE_MS).await?;
             }
             Part::Deletion => bench.deletion().await?,
-            Part::CatchUp => bench.catch_up().await?,
+            Part::CatchUp => drop(followers::catch_up(&bench, 2, COMMITS_PER_S).await?),
+            Part::Followers => {
+                server = followers::run(&bench, server).await?;
+                break;
+            }
             Part::Replies | Part::Versions | Part::Volume => {}
         }
     }
@@ -345,35 +350,6 @@ impl<'a> Bench<'a> {
         }
         self.wait_for_drops().await?;
         println!("  all of them dropped after {:.0} s", began.elapsed().as_secs_f64());
-        Ok(())
-    }
-
-    async fn catch_up(&self) -> anyhow::Result<()> {
-        let data = self.dir.join("meta-2");
-        fs::create_dir_all(&data)?;
-        let second = Server::start(self.arguments, 2, &data, &self.certificates.issue("meta/2")?)?;
-        sleep(Duration::from_secs(1)).await;
-        let (add, began) = (wire::AddMember { id: 2, address: SECOND_ADDRESS.to_owned() }, Instant::now());
-        let adding = async {
-            loop {
-                match self.operator.ask(add.clone()).await {
-                    Err(_) if began.elapsed() < self.arguments.length() * 10 => {
-                        sleep(Duration::from_secs(1)).await
-                    }
-                    result => return result,
-                }
-            }
-        };
-        let (measured, added) = self.client.beside(COMMITS_PER_S, adding).await;
-        let (seconds, memory) = (began.elapsed().as_secs_f64(), second.memory()[1]);
-        match added {
-            Ok(_) => println!(
-                "an empty server is a voter after {seconds:.1} s, with at most {memory} MiB; beside it:\n{measured}"
-            ),
-            Err(error) => println!(
-                "an empty server has NOT CAUGHT UP after {seconds:.0} s ({error}); beside it:\n{measured}"
-            ),
-        }
         Ok(())
     }
 }

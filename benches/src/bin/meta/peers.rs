@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use env::rpc::{CallError, Caller, Local, Target};
+use env::rpc::{CallError, Caller, Leader, Local, Target};
 use env::{Env, Expect, Net};
 use os::ca::Authority;
 use os::{CredentialPaths, Credentials, Host, HostOptions};
@@ -12,7 +12,7 @@ use proto::prost::Message;
 use proto::{Request, Role, Statement, wire};
 
 use crate::model::{DISK_BYTES, NODES};
-use crate::server::FIRST_ADDRESS;
+use crate::server::address;
 
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
@@ -20,11 +20,16 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 pub(crate) struct Certificates {
     authority: Authority,
     dir: PathBuf,
+    has_followers: bool,
 }
 
 impl Certificates {
-    pub(crate) fn new(dir: &Path) -> anyhow::Result<Self> {
-        Ok(Self { authority: Authority::init(&dir.join("ca"))?, dir: dir.join("certificates") })
+    pub(crate) fn new(dir: &Path, has_followers: bool) -> anyhow::Result<Self> {
+        Ok(Self {
+            authority: Authority::init(&dir.join("ca"))?,
+            dir: dir.join("certificates"),
+            has_followers,
+        })
     }
 
     pub(crate) fn issue(&self, identity: &str) -> anyhow::Result<CredentialPaths> {
@@ -33,31 +38,45 @@ impl Certificates {
 
     pub(crate) fn peer(&self, identity: &str) -> anyhow::Result<Peer> {
         let host = Host::start(HostOptions::new(Credentials::load(&self.issue(identity)?)?))?;
-        Ok(Peer(Caller::new(host, Local::new())))
+        Ok(Peer::new(host, self.has_followers))
     }
 }
 
-/// A caller with one connection to the first server.
+/// A caller with its own connections.
 #[derive(Clone)]
-pub(crate) struct Peer(Caller<Host>);
+pub(crate) struct Peer {
+    leader: Leader<Host>,
+    /// Without followers, no call is repeated, so that each failure is counted.
+    has_followers: bool,
+}
 
 impl Peer {
+    fn new(host: Host, has_followers: bool) -> Self {
+        let leader = Leader::new(Caller::new(host, Local::new()), (1..=3).map(address).collect());
+        Self { leader, has_followers }
+    }
+
     pub(crate) async fn ask<R: Request>(&self, request: R) -> Result<R::Reply, CallError> {
-        let target = Target { address: FIRST_ADDRESS.to_owned(), expect: Expect::Role(Role::Meta) };
-        self.0.ask(&target, request, Duration::from_millis(TIMEOUT_MS_MAX)).await
+        let timeout = Duration::from_millis(TIMEOUT_MS_MAX);
+        if self.has_followers {
+            return self.leader.ask(request, timeout).await;
+        }
+        let target = Target { address: address(1), expect: Expect::Role(Role::Meta) };
+        self.leader.caller().ask(&target, request, timeout).await
     }
 
     /// Signs a change of the protection, as an operator.
     pub(crate) async fn sign(&self, change: &wire::ChangeRequest) -> anyhow::Result<()> {
         let (request, cluster) = (change.encode_to_vec(), self.ask(wire::ClusterInfo {}).await?.cluster_id);
-        let signature = Some(self.0.env().net().sign(&Statement::Change(&request).encode(&cluster))?);
+        let signature =
+            Some(self.leader.caller().env().net().sign(&Statement::Change(&request).encode(&cluster))?);
         self.ask(wire::SignChange { request: request.into(), signature }).await?;
         Ok(())
     }
 
     /// The same identity with a connection of its own.
     pub(crate) fn another(&self) -> Self {
-        Self(Caller::new(self.0.env().clone(), Local::new()))
+        Self::new(self.leader.caller().env().clone(), self.has_followers)
     }
 
     /// Sends the heartbeats of a node, and reports the drops that it is offered as done, until dropped.

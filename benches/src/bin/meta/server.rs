@@ -11,11 +11,13 @@ use rustix::fs::{Advice, fadvise};
 
 use crate::Arguments;
 
-/// The address of the first server, which is part of its state.
-pub(crate) const FIRST_ADDRESS: &str = "127.0.0.23:7101";
-pub(crate) const SECOND_ADDRESS: &str = "127.0.0.23:7102";
 /// Linux counts the processor time of processes in this many ticks a second.
 const TICKS_PER_S: f64 = 100.0;
+
+/// The address of the first server is part of a filled state.
+pub(crate) fn address(id: u64) -> String {
+    format!("127.0.0.23:{}", 7100 + id)
+}
 
 /// A running server. Dropping it kills the process.
 pub(crate) struct Server {
@@ -32,13 +34,14 @@ impl Server {
         tls: &CredentialPaths,
     ) -> anyhow::Result<Self> {
         let CredentialPaths { ca, certificate, key } = tls;
-        let listen = if id == 1 { FIRST_ADDRESS } else { SECOND_ADDRESS };
+        let listen = address(id);
         let cache = arguments.cache.map(|cache| format!("cache = {}", cache.0)).unwrap_or_default();
         let config = data.with_extension("toml");
         let text = format!(
             "[tls]\nca = {ca:?}\ncertificate = {certificate:?}\nkey = {key:?}\n[meta]\nid = {id}\nlisten = {listen:?}\ndata = {data:?}\n{cache}\n"
         );
         fs::write(&config, text)?;
+        fs::create_dir_all(data)?;
         for file in files(data)? {
             let file = File::open(file)?;
             file.sync_all()?;
