@@ -8,6 +8,7 @@ use anyhow::ensure;
 use prerequisites::Prerequisite;
 use rustix::process::geteuid;
 
+use super::fuzzers;
 use crate::test::Selection;
 use crate::{chaos, deb, rocksdb, run};
 
@@ -81,6 +82,9 @@ fn listed() -> anyhow::Result<Vec<Job>> {
         let selection =
             Selection::matching(Path::new("."), &Vec::from_iter(filters.split(' ')))?.with(variable, value);
         jobs.extend(numbered(name, count).map(|name| Job::of_tests(name, selection.clone(), false)));
+    }
+    for fuzzer in fuzzers::all(&run::root()?)? {
+        jobs.push(Job::new(format!("{}-fuzzer", fuzzer.name), move |seed| fuzzer.prepare(seed)));
     }
     jobs.push(Job::new("packages", |_| deb::lint(&deb::build(run::Profile::Packaged)?)));
     jobs.push(Job::new("simulator-plants", |seed| {

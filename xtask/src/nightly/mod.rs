@@ -1,6 +1,7 @@
 //! `cargo xtask nightly` runs the slow tests as short [`jobs`]. It goes on after a failure, and keeps [`records`], so that
 //! several short runs do the work of a long one.
 
+mod fuzzers;
 mod jobs;
 mod records;
 
