@@ -1,14 +1,18 @@
 //! The promised space of uneven clusters on real file systems, against the bytes that they take.
 
 use cadoled::dev::Shape;
+use client::PutOptions;
 use futures_util::future::join_all;
 use prerequisites::Prerequisite;
-use tests::{Content, TestCluster, eventually, put, shape};
+use tests::{Content, TestCluster, eventually, put_with, shape};
 
 use crate::volumes::Volume;
 
 const SHARD_BYTES: u64 = 64 << 10;
 const AT_ONCE: usize = 4;
+/// With this hint, each put draws its own group. Short puts would share a few groups, and on disks of some hundred shards, chance
+/// would then decide several percent of the capacity.
+const SIZE_HINT: u64 = 2 << 20;
 /// How often the writer tries again while space is promised and no put stores all its shards. A node may only have been slow.
 const RETRIES: u32 = 5;
 
@@ -73,10 +77,10 @@ async fn fill(racks: &[[u64; 2]], k: u64, m: u64) {
     let mut write = async |bytes_max: u64| {
         let mut written = 0;
         while written < bytes_max {
-            let puts = keys
-                .by_ref()
-                .take(AT_ONCE)
-                .map(async |key: u64| put(&bucket, &key.to_string(), Content::new(key, object_bytes)).await);
+            let puts = keys.by_ref().take(AT_ONCE).map(async |key: u64| {
+                let options = PutOptions { size_hint: Some(SIZE_HINT), ..PutOptions::default() };
+                put_with(&bucket, &key.to_string(), Content::new(key, object_bytes), options).await
+            });
             let whole =
                 join_all(puts).await.iter().flatten().filter(|receipt| receipt.slots_missing == 0).count();
             if whole == 0 {
