@@ -53,7 +53,8 @@ pub fn superblock(bytes: &[u8]) {
         let Ok(found) = Superblock::decode(&block) else { continue };
         let size = found.segment_bytes;
         assert!(size.is_power_of_two() && (64 << 10..=4 << 30).contains(&size), "segments of {size} bytes");
-        assert_same(&block, found.encode().as_slice(), &[(16, 72)]);
+        let version = u32::from_le_bytes(array(&block, 8));
+        assert_same(&block, found.encode_as(version).as_slice(), &[(16, 72)]);
     }
 }
 

@@ -91,6 +91,17 @@ fn any_superblock() {
     try_it("superblock", 256);
 }
 
+/// The version of a superblock rises with the format level, and its fields stay.
+#[test]
+fn superblocks_of_any_version() {
+    for mut seed in committed("superblock") {
+        for version in 0..=u8::MAX {
+            seed[8] = version;
+            superblock(&seed);
+        }
+    }
+}
+
 /// Any bytes in place of a segment's header.
 #[test]
 fn any_segment_header() {

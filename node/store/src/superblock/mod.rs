@@ -102,7 +102,7 @@ impl Superblock {
         self.encode_as(VERSION_MIN)
     }
 
-    fn encode_as(&self, version: u32) -> AlignedBuf {
+    pub(crate) fn encode_as(&self, version: u32) -> AlignedBuf {
         let mut buf = AlignedBuf::zeroed(BLOCK_HEADER_BYTES);
         let mut block = BlockWriter::new(buf.as_mut_slice(), MAGIC, version);
         block.bytes(&self.cluster.to_bytes());
