@@ -233,8 +233,8 @@ impl MetaState {
         let keeps_any = if nobody_drops {
             self.missed_elsewhere(disk).is_some()
         } else if self.totals.has_recoded {
-            // The drop of a slot leaves only shards that the servers have not confirmed. For those of a recoding, that takes all
-            // voters and up to an hour.
+            // The drop of a slot leaves only shards that the servers have not confirmed. After a recoding, the confirmation
+            // takes all voters and up to an hour.
             self.work.keeps_left_slots(disk)
         } else {
             self.work.drops(disk).next().is_some()
