@@ -75,6 +75,7 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
     let cluster = Cluster::build(&world, plan);
     let ended = if cluster.plan.has(FaultClass::LyingMeta) {
         cluster.faults.note_work(FaultClass::LyingMeta);
+        cluster.findings.excuse(Excuse::RanAlone);
         world.run(RUN_LIMIT, byzantine::run(cluster.clone(), options.clone()))
     } else {
         tap::install(&cluster);

@@ -54,7 +54,9 @@ excuses! {
     UndatedDeletion = "undated-deletion",
     /// A lying server has removed the other voters, and operators do not recover the cluster.
     VotersRemoved = "voters-removed",
-    /// An attack or a vault has run alone, with only its own checkers.
+    /// The main site is below the newest level, so it cannot follow the site that has taken over.
+    NoFailback = "no-failback",
+    /// An attack, a vault or a lying server has run alone, with only its own checkers.
     RanAlone = "ran-alone",
 }
 

@@ -37,6 +37,7 @@ use crate::checkers::vault::{EXACT, HONEST, LIVE, REVERSIBLE};
 use crate::load::gateway;
 use crate::model::{Checked, ensure, message, same};
 use crate::world::cluster::{Cluster, MISBEHAVING_BUCKET, PROFILE, TENANT};
+use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::focus::Focus;
 use crate::world::oracle;
@@ -245,6 +246,7 @@ impl Sites {
         self.work(SECOND_SITE, 4 * SECOND).await;
         // A node that was lost for good keeps the main site from finishing its upgrade, and such a site cannot follow a newer one.
         if oracle::latest(&self.clusters[MAIN]).is_some_and(|main| main.machine.level() < Level::NEWEST) {
+            self.clusters[MAIN].findings.excuse(Excuse::NoFailback);
             return Ok(());
         }
         self.phase(6, "failback");
