@@ -39,6 +39,19 @@ impl TaskKind {
     pub fn is_deletion(self) -> bool {
         matches!(self, Self::DeleteBucket | Self::DeleteTenant)
     }
+
+    /// Whether tasks of this kind move slots to other disks. An unknown kind may do so.
+    pub fn moves_slots(self) -> bool {
+        match self {
+            Self::DrainNode
+            | Self::DrainDisk
+            | Self::FailDisk
+            | Self::ReplaceDisk
+            | Self::Rebalance
+            | Self::Unspecified => true,
+            Self::Scrub | Self::DeleteBucket | Self::DeleteTenant | Self::Restore | Self::Recode => false,
+        }
+    }
 }
 
 impl BeginTask {

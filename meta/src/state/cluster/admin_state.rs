@@ -110,9 +110,8 @@ impl MetaState {
             }
             if let Some(group) = self.missed_elsewhere(DiskId(*disk)) {
                 let sentence = format!(
-                    "disk {disk} of node {id} may be the last to have an extent of group {group}: wait until that is made \
-                     again. If it cannot be, which SET_ASIDE in `clusterctl health` says, bring the node back or delete \
-                     the object"
+                    "disk {disk} of node {id} may be the last to have an extent of group {group}: wait until that extent is \
+                     repaired. If `clusterctl health` reports SET_ASIDE instead, bring the node back or delete the object"
                 );
                 return Err(invalid(sentence));
             }

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use env::{KvRead, StorageError};
 use placement::{Group, Legalize, Node, StopCheck, legalize};
+use proto::wire::TaskState;
 use proto::wire::can_stop::Daemons;
-use proto::wire::{TaskKind, TaskState};
 use proto::{DiskId, ErrorCode, GroupId, NodeId, ProfileId, wire};
 
 use crate::state::MetaState;
@@ -95,11 +95,7 @@ pub fn obstacles(
 
 /// While slots move, their places in a moment are not known.
 fn about_to_move(state: &MetaState) -> Option<String> {
-    let moves = |task: &&wire::Task| {
-        task.state() == TaskState::Running
-            && !matches!(task.kind(), TaskKind::Scrub | TaskKind::Recode)
-            && !task.kind().is_deletion()
-    };
+    let moves = |task: &&wire::Task| task.state() == TaskState::Running && task.kind().moves_slots();
     if let Some(task) = state.tasks().active().find(moves) {
         let (what, id) = (tasks::describe(task), task.id);
         return Some(format!(

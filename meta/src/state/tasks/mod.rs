@@ -266,7 +266,7 @@ impl MetaState {
             return task.slots_done >= task.slots_total;
         }
         // A deletion or a restore ends itself, and the recoder ends a recoding.
-        if task.kind().is_deletion() || matches!(task.kind(), TaskKind::Restore | TaskKind::Recode) {
+        if !task.kind().moves_slots() {
             return false;
         }
         self.work.moving(TaskId(task.id)) == 0

@@ -11,7 +11,7 @@ use super::model::{RACKS, Run, steps};
 use super::*;
 use crate::state::cluster::can_stop::{ReportedDisks, nodes_meant, obstacles};
 
-fn ask(cluster: &Cluster, stopped: &[u32]) -> Vec<String> {
+pub(super) fn ask(cluster: &Cluster, stopped: &[u32]) -> Vec<String> {
     let map = cluster.state.map();
     let serving = map.disks().keys().copied().filter(|disk| map.disk_health(*disk) == Health::Up);
     let heard = ReportedDisks { serving: serving.collect(), full: BTreeSet::new() };

@@ -122,3 +122,16 @@ fn a_running_restore_refuses_a_thaw() {
         Some(ErrorCode::Locked)
     );
 }
+
+/// A restore moves no slot, so the answer of `can-stop` stays the same.
+#[test]
+fn a_running_restore_keeps_no_node_from_stopping() {
+    let mut cluster = cluster();
+    let restore = message!(Restore, tenant: "t", as_of_ms: cluster.moment());
+    cluster.freeze(true);
+    let before = can_stop::ask(&cluster, &[1]);
+    let id = cluster.command_id();
+    cluster.done(Action::BeginRestore(message!(BeginRestore, command_id: id, restore: restore)));
+    assert_eq!(cluster.state.tasks().active().count(), 1);
+    assert_eq!(can_stop::ask(&cluster, &[1]), before);
+}
