@@ -213,10 +213,11 @@ pub fn join(file: &Path, token: &Path) -> anyhow::Result<String> {
     }
     runtime()?.block_on(os::ca::join(&token, &config.tls))?;
     Ok(format!(
-        "created {} for {}\nnext: cadoled node --config {}",
+        "created {} for {}\nnext: cadoled config chown {file}, and systemctl enable --now cadole-node\n\
+         or, without the packages: cadoled node --config {file}",
         config.tls.certificate.display(),
         token.identity,
-        file.display()
+        file = file.display()
     ))
 }
 

@@ -90,7 +90,7 @@ async fn one_command_on_each_machine() {
     let mut waiting = begin();
     program::run(&mut others[1].with_disks(&["--token", &tokens(1).await[0]])).ok();
 
-    let _daemons = machines.each_ref().map(Machine::start);
+    let [_first, _second, third] = machines.each_ref().map(Machine::start);
     assert!(eventually("the cluster is founded", async || waiting.ended()).await.success());
     assert!(fs::read_to_string(&screen).expect("a text").contains("3 metadata servers, 3 nodes and 6 disks"));
     for line in [
@@ -104,6 +104,10 @@ async fn one_command_on_each_machine() {
     for line in ["meta backup-key key", "meta backup . --key-file key"] {
         others[0].clusterctl("backup.toml", line).ok();
     }
+    // The command is repeated to add nodes, when a metadata server may have been replaced long ago.
+    drop(third);
+    let mut repeated = begin();
+    assert!(eventually("the repeated command ends", async || repeated.ended()).await.success());
     let mut promtool = Command::new(program::path("promtool"));
     program::run(
         promtool

@@ -63,11 +63,12 @@ pub(super) async fn run(arguments: &Arguments, files: &Files) -> anyhow::Result<
     };
     Ok(format!(
         "the cluster has {} metadata servers, {} nodes and {} disks. Next:\n  clusterctl profile create rs-4-2 --k 4 --m 2\n  \
-         clusterctl status\nThen move {} off this machine: its key controls the cluster.",
+         clusterctl status\nThen move {} and {} off this machine: their keys control the cluster.",
         status.members.len(),
         status.nodes.len(),
         status.disks.len(),
-        files.etc.join("ca").display()
+        files.etc.join("ca").display(),
+        files.etc.join("operator").display()
     ))
 }
 
@@ -168,17 +169,19 @@ async fn step(
     metas: &[HostName],
     nodes: &[HostName],
 ) -> Result<wire::GetStatusReply, String> {
-    let (mut absent, mut is_bootstrapped) = (Vec::new(), true);
+    let mut absent = Vec::new();
+    let mut joined = 0;
     for host in metas {
         match admin.cluster_info_of(&host.at(ports::META)).await {
-            Ok(info) => is_bootstrapped &= !info.members.is_empty(),
+            Ok(info) => joined += usize::from(!info.members.is_empty()),
             Err(_) => absent.push(host.clone()),
         }
     }
-    if !absent.is_empty() {
+    // Only the bootstrap needs all servers. When nodes are added later, a server may be down or replaced.
+    if !absent.is_empty() && joined == 0 {
         return Err(format!("the metadata servers of {}", listed(&absent)));
     }
-    if !is_bootstrapped {
+    if absent.is_empty() && joined < metas.len() {
         let members =
             (1..).zip(ports::metas(metas)).map(|(id, address)| wire::Member { id, address, voter: true });
         match admin.bootstrap(members.collect()).await {
