@@ -4,6 +4,7 @@ import concurrent.futures
 import csv
 import io
 import json
+import signal
 import unittest
 
 from botocore.exceptions import ClientError
@@ -31,6 +32,11 @@ class Forms(unittest.TestCase):
         """The settings as PHP reads them."""
         (site().dir / "storage.config.php").write_text(key["nextcloud"])
         return json.loads(site().run("php", "-r", "require 'storage.config.php'; echo json_encode($CONFIG);"))["objectstore"]["arguments"]
+
+    def test_a_hangup_does_not_end_the_portal(self):
+        site().processes["portal"].send_signal(signal.SIGHUP)
+        self.person.get("keys").expect()
+        self.assertIsNone(site().processes["portal"].poll())
 
     def test_names_stay_text_in_pages(self):
         key, before = self.person.new_key(description=HOSTILE + "\u202e", days=1), moment()

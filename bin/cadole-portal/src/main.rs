@@ -31,6 +31,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{CommandFactory, Parser};
 use daemon::logging::{init_log, print_fatal};
+use daemon::renewals::Renewals;
 use daemon::signals::Signals;
 use hyper::service::service_fn;
 use os::http::Server;
@@ -82,7 +83,10 @@ fn run(arguments: Arguments) -> anyhow::Result<()> {
         return Ok(());
     }
     init_log(&portal.config.log)?;
-    daemon::runtime()?.block_on(serve(Arc::new(portal)))
+    let runtime = daemon::runtime()?;
+    // The server reads a renewed certificate by itself. SIGHUP would end the portal, and systemd would not restart it.
+    let _survives_hangups = Renewals::new(&runtime)?;
+    runtime.block_on(serve(Arc::new(portal)))
 }
 
 async fn serve(portal: Arc<Portal>) -> anyhow::Result<()> {
