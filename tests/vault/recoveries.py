@@ -887,7 +887,7 @@ class Salvage(SharedDisaster):
         customer.put("a", NEW, **lock, ObjectLockLegalHoldStatus="ON")
         yield
         self.assertRegex(customer.ctl("salvage --dry-run"), "(?i)governance")
-        self.assertRegex(customer.ctl("salvage --yes"), "lost for good.*locks")
+        self.assertRegex(customer.ctl("salvage --yes"), "lost unless a vault has them.*locks")
         self.assertEqual(customer.history("a"), [NEW, OLD])
         self.assert_default_retention(customer, "a")
         self.assertNotIn("ObjectLockLegalHoldStatus", customer.lock("a"))

@@ -213,7 +213,8 @@ impl Server {
             true => "nothing was changed".to_owned(),
             false => format!(
                 "meta-{id} has this state now. Next:\n  systemctl start cadole-meta\n  systemctl restart cadole-node    # on each storage \
-                 node\n  clusterctl meta salvage          # takes back the objects that were put or recoded since\n  clusterctl scrub start"
+                 node\n  clusterctl meta salvage          # takes back the objects that were put or recoded since\n  clusterctl scrub start\n\
+                 Keep the gateways stopped until the salvage is done. If a sealing key or a tenant key is newer than this state, repair the keys first."
             ),
         });
         Ok(())
@@ -225,7 +226,7 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
         format!("cluster  {}", hex(&totals.cluster_id)),
         format!("state    of {}: {}, {}", time(time_ms), count(totals.objects, "object"), size(totals.object_bytes)),
         format!("members  {}", members.join(" ")),
-        "lost     every later change: puts, deletes, locks, access keys, revocations, removals of tenants and audit log records".to_owned(),
+        "lost     every later change: puts, deletes, locks, access keys, revocations, freezes, removals of tenants and audit log records".to_owned(),
         match losses.extents {
             0 => "         no newer extent was found in the groups that this state knows; objects of up to 4 KiB leave no trace there".to_owned(),
             extents => format!(

@@ -78,10 +78,16 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         let walk = super::watch(&cluster).await?.walk.unwrap_or_default();
         (value["versions"], value["skipped"]) = (walk.versions_done.into(), walk.versions_skipped.into());
         text = format!(
-            "this site serves now, with {}\nnext: start its gateways with the source's sealing key, change DNS, and issue new certificates to services\n\
+            "this site serves now, with {}\nnext: stop the puller, start the gateways with the source's sealing key, change DNS, and issue new certificates to services\n\
              to check that the sealing key fits: clusterctl s3 sealing-key status",
             count(walk.versions_done, "version")
         );
+        if freezes {
+            text += "\nall tenants are frozen: check the expiry rules of each, and type clusterctl tenant thaw TENANT";
+        }
+        if without_access_keys {
+            text += "\nno tenant has an access key: create new ones with clusterctl s3 key add";
+        }
         if walk.versions_skipped > 0 {
             text += &format!(
                 "\nleft out, because their bytes are missing or deleted versions of this cluster have their numbers: {}",
