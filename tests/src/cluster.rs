@@ -58,8 +58,7 @@ impl TestCluster {
     /// Starts and bootstraps a cluster with the tenant, bucket and profile of `cadoled dev`.
     pub async fn start(shape: Shape) -> Self {
         let cluster = Self::make(shape).await;
-        cluster.start_again("all");
-        cluster.found().await;
+        cluster.launch().await;
         cluster
     }
 
@@ -299,13 +298,19 @@ impl TestCluster {
     /// Limits the capacity of each disk. Call this before the nodes start.
     pub fn limit_disks(&self, capacity: &str) {
         for node in self.names("nodes") {
-            let config = self.config_of(&node);
-            let text = std::fs::read_to_string(&config).expect("a configuration");
-            let limited =
-                text.replace("path = \"disk-", &format!("capacity = \"{capacity}\"\npath = \"disk-"));
-            assert_ne!(text, limited, "{node} has no disks");
-            std::fs::write(&config, limited).expect("written");
+            self.configure(&node, |text| {
+                let limited =
+                    text.replace("path = \"disk-", &format!("capacity = \"{capacity}\"\npath = \"disk-"));
+                assert_ne!(text, limited, "{node} has no disks");
+                limited
+            });
         }
+    }
+
+    /// Starts all daemons of a new cluster, and bootstraps it.
+    pub async fn launch(&self) {
+        self.start_again("all");
+        self.found().await;
     }
 
     /// Bootstraps a cluster whose daemons are running.

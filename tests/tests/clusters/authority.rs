@@ -18,8 +18,7 @@ async fn start() -> TestCluster {
         let text = fs::read_to_string(&file).expect("read");
         fs::write(file, text.replace("ca/ca.crt", "certs/ca.crt")).expect("written");
     }
-    cluster.start_again("all");
-    cluster.found().await;
+    cluster.launch().await;
     fs::write(cluster.path().join("original"), vec![7; 300_000]).expect("written");
     cluster.run("protect grants --yes").ok();
     cluster.run("protect grace 3d --yes").ok();

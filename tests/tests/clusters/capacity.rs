@@ -58,8 +58,7 @@ async fn fill(racks: &[[u64; 2]], k: u64, m: u64) {
         (0..).zip(sizes).map(move |(disk, size)| (format!("node-{node}/disk-{disk}"), *size))
     });
     let _volumes = Vec::from_iter(disks.map(|(path, size)| Volume::ext4(cluster.path().join(path), size)));
-    cluster.start_again("all");
-    cluster.found().await;
+    cluster.launch().await;
     let create = format!("profile create p --k {k} --m {m} --shard 64KiB");
     for line in [
         "bucket rm files",

@@ -45,8 +45,7 @@ async fn certificates_are_renewed_under_running_daemons() {
     for name in cluster.names("metas") {
         cluster.configure(&name, |text| text.replace("[meta]\n", &format!("[meta]\nsyslog = {socket:?}\n")));
     }
-    cluster.start_again("all");
-    cluster.found().await;
+    cluster.launch().await;
     let hang_up = || cluster.names("all").iter().for_each(|name| cluster.daemon(name).signal(Signal::HUP));
     let pids = || cluster.names("all").iter().map(|name| cluster.daemon(name).pid()).collect::<Vec<_>>();
     let before = pids();
@@ -167,8 +166,7 @@ async fn the_authority_serves_nodes() {
         std::fs::copy(from, to).expect("copied");
     }
     cluster.configure("node-2", |text| format!("{text}\n[network]\nauthority = \"{address}\"\n"));
-    cluster.start_again("all");
-    cluster.found().await;
+    cluster.launch().await;
     eventually("the node has renewed", async || cluster.log_of("node-2").find("certificate renewed")).await;
     wait_until_ending(&cluster, &[]).await;
     assert_eq!(

@@ -295,8 +295,7 @@ async fn damaged_and_deleted_shards_are_made_again() {
     let cluster = TestCluster::make(shape()).await;
     // Small disks have short segments. The test searches all segments many times.
     cluster.limit_disks("1GiB");
-    cluster.start_again("all");
-    cluster.found().await;
+    cluster.launch().await;
     for (size, harm) in [
         (3_000_000, Harm::FlipPayload),
         (3_000_001, Harm::FlipHeader),

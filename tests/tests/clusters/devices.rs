@@ -61,8 +61,7 @@ async fn a_disk_is_found_after_its_death() {
     read_smart(root, 2);
     let sources = format!("[node]\nsysfs = {:?}\nsmart = {:?}\n", root.join("sys"), root.join("smart"));
     cluster.configure("node-1", |text| text.replace("[node]\n", &sources));
-    cluster.start_again("all");
-    cluster.found().await;
+    cluster.launch().await;
     let disk_of = |node: u32| {
         let disks = cluster.run("--json disk ls").ok().json();
         disks
@@ -115,8 +114,7 @@ async fn limits_of_nodes_are_set() {
     let cluster = TestCluster::make(Shape { metas: 1, disks: 1, ..shape() }).await;
     cluster
         .configure("meta-1", |text| text.replace("[meta]\n", "[meta]\nmove_bytes_per_s_per_disk = 1000\n"));
-    cluster.start_again("all");
-    cluster.found().await;
+    cluster.launch().await;
     let limits = |flags: &str| {
         let json = cluster.run(format!("--json node limit {flags}").trim()).ok().json();
         ["repair_bytes_per_s", "move_bytes_per_s", "move_bytes_per_s_per_disk"]

@@ -135,8 +135,7 @@ async fn a_node_is_drained_and_removed() {
 async fn disks_are_rebalanced_after_nodes_join() {
     let cluster = TestCluster::make(shape()).await;
     cluster.limit_disks("256MiB");
-    cluster.start_again("all");
-    cluster.found().await;
+    cluster.launch().await;
     let ledger = fill(&cluster, 60, 5_000_000).await;
     for (id, rack) in [(7, "rack-1"), (8, "rack-2"), (9, "rack-3")] {
         cluster.add_node(id, rack);

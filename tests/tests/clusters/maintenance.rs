@@ -45,8 +45,7 @@ async fn announce(cluster: &TestCluster, line: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_announced_absence_moves_no_slot() {
     let cluster = impatient().await;
-    cluster.start_again("all");
-    cluster.found().await;
+    cluster.launch().await;
     put(&cluster.bucket().await, "before", Content::new(1, 3_000_000)).await.expect("a put");
     cluster.run("maintenance start node 1 --for 4d --force").failed_with(&["at most 3d"]);
     cluster.run("maintenance start node one --for 4h").failed_with(&["not the id of a node"]);
@@ -102,8 +101,7 @@ async fn disks_are_swapped_while_their_node_serves() {
     let bays = ["disk-0", "disk-1"];
     let path = |bay: &str| cluster.path().join("node-1").join(bay);
     let _old = bays.map(|bay| Volume::ext4(path(bay), 300));
-    cluster.start_again("all");
-    cluster.found().await;
+    cluster.launch().await;
     let bucket = cluster.bucket().await;
     let (stop, mut stopped) = oneshot::channel();
     let load = tokio::spawn(async move {

@@ -117,8 +117,7 @@ async fn a_failure_reaches_the_pager_and_the_page() {
     for (file, value) in [("name", "power_meter\n"), ("power1_average", "212000000\n")] {
         fs::write(meter.join(file), value).expect("written");
     }
-    cluster.start_again("all");
-    cluster.found().await;
+    cluster.launch().await;
     let (bucket, prometheus) =
         (cluster.bucket().await, Prometheus::start(cluster.path(), metrics.values().collect()));
     put(&bucket, "secret name", Content::new(1, 1_000_000)).await.expect("a receipt");

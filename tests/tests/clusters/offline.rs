@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cadoled::dev;
 use client::{PutOptions, Source, SourceError};
 use proto::wire;
 use serde_json::Value;
@@ -50,15 +49,8 @@ impl Source for Pausing {
 /// Starts a cluster with small disks, whose logs have many short segments and take little space.
 async fn start() -> TestCluster {
     let cluster = TestCluster::make(shape()).await;
-    for node in cluster.names("nodes") {
-        let config = cluster.config_of(&node);
-        let text = fs::read_to_string(&config).expect("a configuration");
-        let limited = text.replace("path = \"disk-", "capacity = \"256MiB\"\npath = \"disk-");
-        assert_ne!(text, limited, "{node} has no disks");
-        fs::write(&config, limited).expect("written");
-    }
-    cluster.start_again("all");
-    dev::bootstrap(cluster.path(), cluster.layout()).await.expect("the cluster is founded");
+    cluster.limit_disks("256MiB");
+    cluster.launch().await;
     cluster
 }
 

@@ -24,8 +24,7 @@ impl Rehearsal {
     async fn start() -> Self {
         let cluster = TestCluster::make(Shape { disks: 1, ..shape() }).await;
         cluster.limit_disks("64MiB");
-        cluster.start_again("all");
-        cluster.found().await;
+        cluster.launch().await;
         let access = Access::open_or_make(cluster.path(), cluster.layout()).await.expect("an access key");
         cluster.spawn(&access.gateway);
         eventually("the gateway listens", async || access.is_served().then_some(())).await;

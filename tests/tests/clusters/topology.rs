@@ -48,8 +48,7 @@ async fn racks_of_metadata_servers_and_new_labels_are_checked() {
     for (name, rack) in [("meta-1", "rack-1"), ("meta-2", "rack-1"), ("meta-3", "rack-2")] {
         cluster.configure(name, |text| text.replace("[meta]\n", &format!("[meta]\nrack = '{rack}'\n")));
     }
-    cluster.start_again("all");
-    cluster.found().await;
+    cluster.launch().await;
     eventually("rack 2 may stop", async || {
         cluster.run("can-stop rack rack-2").out.starts_with("yes").then_some(())
     })

@@ -83,8 +83,7 @@ async fn full_metadata_volumes_are_survived() {
     let metas = cluster.names("metas");
     let volumes: Vec<_> =
         metas.iter().map(|name| Volume::mount(cluster.path().join(name).join("data"))).collect();
-    cluster.start_again("all");
-    cluster.found().await;
+    cluster.launch().await;
     fs::write(cluster.path().join("file"), "text").expect("written");
     let other = |line: &str| cluster.run(&format!("--tenant other {line}"));
     cluster.run("tenant create other").ok();
