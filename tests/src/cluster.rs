@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ExitStatus};
+use std::process::{Child, Command, ExitStatus};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -244,8 +244,8 @@ impl TestCluster {
     }
 
     /// A `clusterctl` command with the operator's configuration.
-    pub fn clusterctl(&self) -> std::process::Command {
-        let mut command = std::process::Command::new(program::path("clusterctl"));
+    pub fn clusterctl(&self) -> Command {
+        let mut command = Command::new(program::path("clusterctl"));
         command.arg("--config").arg(Layout::clusterctl_config(self.path()));
         command
     }
@@ -293,6 +293,16 @@ impl TestCluster {
     /// Runs `clusterctl` with the words of this line, in the cluster's directory.
     pub fn run(&self, line: &str) -> program::Said {
         program::run(self.clusterctl().current_dir(self.path()).args(line.split(' ')))
+    }
+
+    /// Like [`Self::run`], for a command that must succeed. Returns its output as JSON.
+    pub fn json(&self, line: &str) -> serde_json::Value {
+        self.run(&format!("--json {line}")).ok().json()
+    }
+
+    /// Runs `cadoled` with the words of this line, in the cluster's directory.
+    pub fn cadoled(&self, line: &str) -> program::Said {
+        program::run(Command::new(&self.program).current_dir(self.path()).args(line.split(' ')))
     }
 
     /// Limits the capacity of each disk. Call this before the nodes start.
@@ -345,7 +355,7 @@ impl TestCluster {
     }
 
     /// Starts a daemon whose command `adapt` has changed.
-    pub fn spawn_with(&self, name: &str, program: &Path, adapt: impl FnOnce(&mut std::process::Command)) {
+    pub fn spawn_with(&self, name: &str, program: &Path, adapt: impl FnOnce(&mut Command)) {
         if let Some(child) = self.daemon(name).start_with(program, adapt).expect("started") {
             self.children().insert(name.to_owned(), child);
         }

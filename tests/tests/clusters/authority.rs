@@ -1,7 +1,6 @@
 //! The replacement of the certificate authority, by the runbooks of docs/authority.md.
 
 use std::fs;
-use std::process::Command;
 
 use cadoled::dev::Shape;
 use rustix::process::Signal;
@@ -25,19 +24,14 @@ async fn start() -> TestCluster {
     cluster.run("lock bucket files --mode compliance --for 2d --yes").ok();
     cluster.run("object put original files/locked").ok();
     fs::rename(cluster.ca(), cluster.path().join("old-ca")).expect("moved");
-    cadoled(&cluster, "ca init --dir ca");
+    cluster.cadoled("ca init --dir ca").ok();
     cluster
-}
-
-fn cadoled(cluster: &TestCluster, line: &str) {
-    program::run(Command::new(program::path("cadoled")).current_dir(cluster.path()).args(line.split(' ')))
-        .ok();
 }
 
 /// Gives a holder, such as `node-3`, a certificate of the new authority.
 fn issue(cluster: &TestCluster, holder: &str) {
     let (role, id) = holder.split_once('-').expect("a role and an id");
-    cadoled(cluster, &format!("ca issue --dir ca --role {role} --id {id} --out new"));
+    cluster.cadoled(&format!("ca issue --dir ca --role {role} --id {id} --out new")).ok();
     for file in [format!("{holder}.crt"), format!("{holder}.key")] {
         fs::copy(cluster.path().join("new").join(&file), cluster.path().join("certs").join(file))
             .expect("copied");
@@ -112,10 +106,9 @@ async fn a_stolen_key_opens_nothing_afterwards() {
 
     trust(&cluster, "both.crt", &["old-ca", "ca"]);
     for (authority, code) in [("ca", 0), ("old-ca", 1)] {
-        cadoled(
-            &cluster,
-            &format!("ca issue --dir {authority} --role operator --id eve --out by-{authority}"),
-        );
+        cluster
+            .cadoled(&format!("ca issue --dir {authority} --role operator --id eve --out by-{authority}"))
+            .ok();
         let mut command = cluster.clusterctl();
         command.current_dir(cluster.path()).env("CADOLE_CA", "both.crt");
         command.env("CADOLE_CERTIFICATE", format!("by-{authority}/operator-eve.crt"));

@@ -81,7 +81,7 @@ async fn salvage(cluster: &TestCluster) {
     let counts = &cluster.run("--json salvage --yes").json()["counts"];
     assert_eq!([&counts["taken_back"], &counts["open_end"], &counts["no_bucket"]], [7, 1, 1], "{counts}");
     cluster.run("bucket create new --profile rs-4-2").ok();
-    assert_eq!(cluster.run("--json salvage --yes --open-ends").ok().json()["counts"]["taken_back"], 2);
+    assert_eq!(cluster.json("salvage --yes --open-ends")["counts"]["taken_back"], 2);
     for (name, seed, size) in [
         ("3/10000", 3, 10_000),
         ("3/1000000", 3, 1_000_000),
@@ -197,7 +197,7 @@ async fn the_metadata_outlive_their_servers() {
     cluster.start_again("meta-1");
     let recover = "meta recover --server meta-3/meta.toml";
     // The shards of round 3 are still there, and so are those of attempts that failed while the nodes started.
-    let plan = cluster.run(&format!("--json {recover} --dry-run")).ok().json();
+    let plan = cluster.json(&format!("{recover} --dry-run"));
     assert_eq!(plan["objects"], 9);
     assert!(plan["extents_lost"].as_u64() >= Some(4), "{plan}");
     cluster
@@ -221,7 +221,7 @@ async fn backups_in_the_cluster_are_salvaged() {
         put_round(&cluster, round).await;
         cluster.run("meta backup files/backups --in-cluster --key-file key").ok();
     }
-    let made = cluster.run("--json meta backup files/backups --in-cluster --key-file key").ok().json();
+    let made = cluster.json("meta backup files/backups --in-cluster --key-file key");
     let (stem, _) = made["name"].as_str().and_then(|name| name.rsplit_once('-')).expect("a name");
     // A backup of a discarded history is beyond the log, and must not hide newer backups.
     let (bucket, later) = (cluster.bucket().await, format!("backups/{stem}-99999999.full"));
@@ -277,7 +277,7 @@ async fn a_recovery_ends_before_an_entry() {
     let mut ends = Vec::new();
     for round in 1..=4 {
         put_round(&cluster, round).await;
-        let made = cluster.run("--json meta backup backups --key-file key").ok().json();
+        let made = cluster.json("meta backup backups --key-file key");
         ends.push(made["index"].as_u64().expect("an index") + 1);
     }
     cluster.kill("meta-1");

@@ -139,20 +139,14 @@ async fn a_puller_is_a_daemon() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_authority_serves_nodes() {
     let cluster = TestCluster::make(Shape { metas: 1, disks: 1, ..shape() }).await;
-    let cadoled = |line: &str| {
-        let mut command = Command::new(program::path("cadoled"));
-        command.current_dir(cluster.path()).args(line.split(' '));
-        command
-    };
     let (_authority, address) = start_authority(&cluster, &[]).await;
     let files = |node| ["crt", "key"].map(|kind| cluster.path().join(format!("certs/node-{node}.{kind}")));
     let join = |token: &str| {
         files(1).iter().for_each(|file| drop(std::fs::remove_file(file)));
         std::fs::write(cluster.path().join("token"), token).expect("written");
-        program::run(&mut cadoled("join --config node-1/node.toml --token-file token"))
+        cluster.cadoled("join --config node-1/node.toml --token-file token")
     };
-    let token =
-        |node| program::run(&mut cadoled(&format!("ca token --node {node} --address {address}"))).ok().out;
+    let token = |node| cluster.cadoled(&format!("ca token --node {node} --address {address}")).ok().out;
     join(&token(2)).failed_with(&["is for node/2"]);
     let first = token(1);
     join(&token(2).replace("node/2", "node/1")).failed_with(&["does not know this token"]);

@@ -13,7 +13,7 @@ use proto::wire::command::Action;
 use proto::wire::request::Call;
 use proto::{CommandId, ErrorCode, Request, Role, TenantTag, wire};
 use tests::peer::{self, Peer};
-use tests::{Content, TIMEOUT, TestCluster, eventually, key, program, put, shape};
+use tests::{Content, TIMEOUT, TestCluster, eventually, key, put, shape};
 
 /// An object in the metadata, one in copies, and one in stripes.
 const SIZES: [u64; 3] = [100, 30_000, 3_000_000];
@@ -273,8 +273,7 @@ impl Attack {
 async fn no_call_harms_a_bucket_under_compliance() {
     let cluster = TestCluster::start(Shape { disks: 1, ..shape() }).await;
     let (operator, bucket) = (cluster.operator().await, cluster.bucket().await);
-    program::run(cluster.clusterctl().args("lock bucket files --mode compliance --for 30d --yes".split(' ')))
-        .ok();
+    cluster.run("lock bucket files --mode compliance --for 30d --yes").ok();
     let mut versions = Vec::new();
     for size in SIZES {
         let receipt = put(&bucket, &size.to_string(), Content::new(size, size)).await.expect("put");
@@ -308,7 +307,7 @@ async fn no_call_harms_a_bucket_under_compliance() {
     attack.audit_shows_all_calls(&of_server, Access::Meta).await;
     attack.audit_shows_all_calls(&of_operator, Access::Operator).await;
     let Attack { cluster, operator, versions, .. } = attack;
-    program::run(cluster.clusterctl().args(["audit", "verify"])).ok();
+    cluster.run("audit verify").ok();
     eventually("the operators are alarmed", async || {
         cluster.problems().into_iter().find(|problem| problem["code"] == "META_REFUSED")
     })

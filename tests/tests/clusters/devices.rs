@@ -63,7 +63,7 @@ async fn a_disk_is_found_after_its_death() {
     cluster.configure("node-1", |text| text.replace("[node]\n", &sources));
     cluster.launch().await;
     let disk_of = |node: u32| {
-        let disks = cluster.run("--json disk ls").ok().json();
+        let disks = cluster.json("disk ls");
         disks
             .as_array()
             .and_then(|disks| disks.iter().find(|disk| disk["node"] == node).cloned())
@@ -116,7 +116,7 @@ async fn limits_of_nodes_are_set() {
         .configure("meta-1", |text| text.replace("[meta]\n", "[meta]\nmove_bytes_per_s_per_disk = 1000\n"));
     cluster.launch().await;
     let limits = |flags: &str| {
-        let json = cluster.run(format!("--json node limit {flags}").trim()).ok().json();
+        let json = cluster.json(format!("node limit {flags}").trim());
         ["repair_bytes_per_s", "move_bytes_per_s", "move_bytes_per_s_per_disk"]
             .map(|key| json[key].as_u64().expect("a rate"))
     };

@@ -8,7 +8,7 @@ use tests::{Load, TestCluster, eventually, shape};
 
 fn ctl(cluster: &TestCluster, line: &str) -> Value {
     let began = std::time::Instant::now();
-    let answer = cluster.run(&format!("--json {line}")).ok().json();
+    let answer = cluster.json(line);
     eprintln!("{line}: {} ms", began.elapsed().as_millis());
     answer
 }

@@ -30,10 +30,6 @@ fn ctl(cluster: &TestCluster, arguments: &str) -> Command {
     command
 }
 
-fn run(cluster: &TestCluster, arguments: &str) -> Said {
-    program::run(&mut ctl(cluster, arguments))
-}
-
 /// Runs `clusterctl` to its end without blocking the other tasks of the test.
 async fn run_beside(cluster: &TestCluster, arguments: &str) -> Said {
     let mut command = ctl(cluster, arguments);
@@ -58,13 +54,9 @@ async fn kill_who_waits(cluster: &TestCluster, mut waiting: Child) -> String {
     leader
 }
 
-fn json(cluster: &TestCluster, arguments: &str) -> Value {
-    run(cluster, &format!("{arguments} --json")).ok().json()
-}
-
 /// The latest task of this kind; `None` if there is none, or no server answers.
 fn task(cluster: &TestCluster, kind: &str) -> Option<Value> {
-    let said = run(cluster, "task ls --json");
+    let said = cluster.run("task ls --json");
     let tasks = if said.code == Some(0) { said.json() } else { Value::Null };
     let mut found = tasks.as_array().into_iter().flatten().filter(|task| task["kind"] == kind);
     found.next_back().cloned()
@@ -80,7 +72,7 @@ async fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
 }
 
 fn disks_of(cluster: &TestCluster, node: u64) -> Vec<Value> {
-    let disks = json(cluster, "disk ls");
+    let disks = cluster.json("disk ls");
     disks.as_array().expect("disks").iter().filter(|disk| disk["node"] == node).cloned().collect()
 }
 
@@ -93,9 +85,9 @@ async fn a_node_is_drained_and_removed() {
     let ledger = fill(&cluster, 40, 2_000_000).await;
     let writer = writer(&cluster, ledger, Duration::ZERO).await;
 
-    run(&cluster, "node rm 1 --yes").failed_with(&["clusterctl node drain 1"]);
-    run(&cluster, "node drain 1").failed_with(&["--yes"]);
-    let plan = json(&cluster, "node drain 1 --dry-run");
+    cluster.run("node rm 1 --yes").failed_with(&["clusterctl node drain 1"]);
+    cluster.run("node drain 1").failed_with(&["--yes"]);
+    let plan = cluster.json("node drain 1 --dry-run");
     assert!(plan["plan"]["slots"].as_u64() > Some(0), "{plan}");
     assert_eq!(task(&cluster, "drain-node"), None);
 
@@ -115,15 +107,15 @@ async fn a_node_is_drained_and_removed() {
     for disk in disks_of(&cluster, 1) {
         assert_eq!((&disk["slots"], &disk["duty"]), (&Value::from(0), &Value::from("draining")), "{disk}");
     }
-    let again = run(&cluster, "node drain 1 --yes").ok();
+    let again = cluster.run("node drain 1 --yes").ok();
     assert!(again.out.contains("drained already"), "{}", again.out);
 
-    run(&cluster, "node rm 1 --yes").failed_with(&["stop its daemon"]);
+    cluster.run("node rm 1 --yes").failed_with(&["stop its daemon"]);
     cluster.stop("node-1");
-    wait_until("the node is removed", || run(&cluster, "node rm 1 --yes").code == Some(0)).await;
+    wait_until("the node is removed", || cluster.run("node rm 1 --yes").code == Some(0)).await;
     let ledger = writer.finish("a node was drained and removed").await;
     run_beside(&cluster, "status --wait 120").await.ok();
-    run(&cluster, "health").ok();
+    cluster.run("health").ok();
     ledger.check(&cluster.bucket().await, "without the node").await;
 }
 
@@ -142,42 +134,42 @@ async fn disks_are_rebalanced_after_nodes_join() {
         cluster.spawn(&format!("node-{id}"));
     }
     wait_until("the new nodes serve", || {
-        let disks = json(&cluster, "disk ls");
+        let disks = cluster.json("disk ls");
         disks.as_array().expect("disks").iter().filter(|disk| disk["health"] == "up").count() == 18
     })
     .await;
     let writer = writer(&cluster, ledger, Duration::from_millis(200)).await;
 
-    run(&cluster, "rebalance").failed_with(&["--yes"]);
-    let plan = json(&cluster, "rebalance --dry-run");
+    cluster.run("rebalance").failed_with(&["--yes"]);
+    let plan = cluster.json("rebalance --dry-run");
     let (before, after) = (&plan["plan"]["before"], &plan["plan"]["after"]);
     assert_eq!(before["emptiest_permille"], 0, "{plan}");
     assert!(
         after["emptiest_permille"].as_u64() > Some(0) && plan["plan"]["bytes"].as_u64() > Some(0),
         "{plan}"
     );
-    run(&cluster, "rebalance --yes --no-wait --limit 1MiB/s").ok();
-    let paused = json(&cluster, "rebalance pause");
+    cluster.run("rebalance --yes --no-wait --limit 1MiB/s").ok();
+    let paused = cluster.json("rebalance pause");
     assert_eq!(paused["state"], "paused", "{paused}");
-    let shown = run(&cluster, "rebalance status").ok();
+    let shown = cluster.run("rebalance status").ok();
     assert!(shown.out.contains("paused") && shown.out.contains("task resume"), "{}", shown.out);
-    assert_eq!(json(&cluster, "rebalance resume")["state"], "running");
-    let limited = json(&cluster, &format!("task limit {} 200MB/s", paused["id"]));
+    assert_eq!(cluster.json("rebalance resume")["state"], "running");
+    let limited = cluster.json(&format!("task limit {} 200MB/s", paused["id"]));
     assert_eq!(limited["limit_bytes_per_s"], 200_000_000);
     let leader = kill_who_waits(&cluster, spawn(&cluster, "rebalance --yes")).await;
     let said = run_beside(&cluster, "rebalance --yes").await.ok();
     assert!(said.err.contains("is under way already"), "{}", said.err);
     cluster.start_again(&leader);
     let ledger = writer.finish("disks were rebalanced").await;
-    let done = json(&cluster, "rebalance status");
+    let done = cluster.json("rebalance status");
     assert_eq!(done["state"], "done", "{done}");
     eprintln!("{} bytes planned, {} moved", plan["plan"]["bytes"], done["bytes_done"]);
     for id in [7, 8, 9] {
         let slots: u64 = disks_of(&cluster, id).iter().filter_map(|disk| disk["slots"].as_u64()).sum();
         assert!(slots > 0, "node {id} has no slot");
     }
-    run(&cluster, "rebalance --dry-run").ok();
-    run(&cluster, "rebalance cancel").failed_with(&["no rebalance is running"]);
+    cluster.run("rebalance --dry-run").ok();
+    cluster.run("rebalance cancel").failed_with(&["no rebalance is running"]);
     run_beside(&cluster, "status --wait 120").await.ok();
     ledger.check(&cluster.bucket().await, "rebalanced").await;
 }
@@ -193,7 +185,7 @@ async fn a_dead_disk_is_replaced() {
     cluster.kill("node-1");
     let path = cluster.path().join("node-1").join(old["name"].as_str().expect("a name"));
     std::fs::remove_dir_all(&path).expect("the disk dies");
-    let plan = run(&cluster, &format!("disk replace {} --dry-run", old["id"])).ok();
+    let plan = cluster.run(&format!("disk replace {} --dry-run", old["id"])).ok();
     assert!(plan.err.contains("mount the new disk, empty"), "{}", plan.err);
     assert_eq!(task(&cluster, "replace-disk"), None);
     std::fs::create_dir(&path).expect("a new disk");
@@ -205,7 +197,7 @@ async fn a_dead_disk_is_replaced() {
     let said = run_beside(&cluster, &replace).await.ok();
     assert!(said.out.contains("is replaced by disk"), "{}", said.out);
     cluster.start_again(&leader);
-    let again = json(&cluster, &format!("disk replace {}", old["id"]));
+    let again = cluster.json(&format!("disk replace {}", old["id"]));
     assert_ne!(again["new_disk"], old["id"], "{again}");
     let disks = disks_of(&cluster, 1);
     let found = disks.iter().find(|disk| disk["id"] == old["id"]).expect("it is remembered");
@@ -224,7 +216,7 @@ async fn a_scrub_finds_what_has_rotted() {
     let cluster = TestCluster::start(Shape { disks: 1, ..shape() }).await;
     let ledger = fill(&cluster, 12, 2_000_000).await;
     let read =
-        |cluster: &TestCluster| json(cluster, "scrub status")["disks"].as_array().expect("disks").clone();
+        |cluster: &TestCluster| cluster.json("scrub status")["disks"].as_array().expect("disks").clone();
     let is_known = |disk: &Value| disk["whole_since_ms"].is_u64();
     wait_until("every disk was read", || read(&cluster).iter().all(is_known)).await;
     let victim = shards::all(cluster.path()).into_iter().next().expect("there are shards");
@@ -252,7 +244,7 @@ async fn a_scrub_finds_what_has_rotted() {
     run_beside(&cluster, "status --wait 120").await.ok();
     wait_until("every disk is known", || read(&cluster).iter().all(is_known)).await;
     assert!(read(&cluster).iter().all(|disk| since(disk) <= latest), "what was read was forgotten");
-    let health = run(&cluster, "health").ok();
+    let health = cluster.run("health").ok();
     assert!(health.out.contains("healthy: no shard is missing"), "{}", health.out);
     ledger.check(&cluster.bucket().await, "after the scrub").await;
 }

@@ -31,7 +31,7 @@ fn status(cluster: &TestCluster) -> Value {
 }
 
 fn disks(cluster: &TestCluster) -> Vec<Value> {
-    cluster.run("--json disk ls").ok().json().as_array().expect("a list").clone()
+    cluster.json("disk ls").as_array().expect("a list").clone()
 }
 
 fn slots(cluster: &TestCluster) -> Vec<Value> {
@@ -65,7 +65,7 @@ async fn an_announced_absence_moves_no_slot() {
     cluster.start_again("node-1");
     cluster.run("status --wait 60").ok();
     assert!(!cluster.log_of("meta-1").contains("disk is out"));
-    assert_eq!(cluster.run("--json maintenance end node 1").ok().json()["ended"][0], 1);
+    assert_eq!(cluster.json("maintenance end node 1")["ended"][0], 1);
 
     // The node stays away for longer than announced.
     announce(&cluster, "maintenance start node 1 --for 8s").await;

@@ -141,7 +141,7 @@ async fn a_failure_reaches_the_pager_and_the_page() {
     }
     prometheus.has_data(r#"cadole_node_power_watts{node="1",source="meter"} == 212"#).await;
     prometheus.has_data(r#"count(max by (node) (cadole_node_power_watts{source="model"})) == 5"#).await;
-    assert_eq!(cluster.run("--json energy").ok().json()["total"]["watts"], 212.0 + 5.0 * 118.0);
+    assert_eq!(cluster.json("energy")["total"]["watts"], 212.0 + 5.0 * 118.0);
     for address in metrics.values() {
         let text = curl(&[&format!("http://{address}/metrics")]).ok().out;
         assert!(
@@ -170,13 +170,10 @@ async fn a_failure_reaches_the_pager_and_the_page() {
         prometheus.has_data(query).await;
     }
 
-    let forecast = cluster.run("--json whatif --fail node=3 --rate 1kB/s").ok().json();
+    let forecast = cluster.json("whatif --fail node=3 --rate 1kB/s");
     assert_eq!([&forecast["unreadable"]["bytes"], &forecast["degraded"]["bytes"]], [0, 1_000_000]);
     assert_eq!(forecast["repair"]["seconds"], 250);
-    assert_eq!(
-        cluster.run("--json whatif --fail rack=rack-1 --fail node=3").ok().json()["unreadable"]["bytes"],
-        1_000_000
-    );
+    assert_eq!(cluster.json("whatif --fail rack=rack-1 --fail node=3")["unreadable"]["bytes"], 1_000_000);
     assert!(cluster.run("whatif --add node").ok().out.contains("a node in rack"));
     cluster.run("whatif --fail disk=99").failed_with(&["no disk 99"]);
 

@@ -34,7 +34,7 @@ async fn a_plan_starts_from_the_cluster() {
     cluster.run("plan").failed_with(&["add --data and --objects"]);
     put(&cluster.bucket().await, "a", Content::new(1, 8_000_000)).await.expect("a put");
     let answer = eventually("the nodes report their shards", async || {
-        let answer = cluster.run("--json plan --profile rs-3-3,rs-8-4").ok().json();
+        let answer = cluster.json("plan --profile rs-3-3,rs-8-4");
         (answer["cluster"]["used_bytes"].as_u64() >= Some(12_000_000)).then_some(answer)
     })
     .await;

@@ -99,10 +99,7 @@ async fn recover_from_ransomware(cluster: &TestCluster) {
     cluster.run("object rm files/other").ok();
     cluster.run(&format!("undelete files --as-of {before}")).failed_with(&["--yes", "3 objects"]);
     for (path, restored) in [("files/share/", 2), ("files", 1), ("files", 0)] {
-        assert_eq!(
-            cluster.run(&format!("--json undelete {path} --as-of {before} --yes")).ok().json()["restored"],
-            restored
-        );
+        assert_eq!(cluster.json(&format!("undelete {path} --as-of {before} --yes"))["restored"], restored);
     }
     cluster.run("object rm files/other").ok();
     cluster.run("undelete files/other").ok();

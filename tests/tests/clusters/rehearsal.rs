@@ -33,10 +33,6 @@ impl Rehearsal {
         Self { endpoint: endpoint.expect("an endpoint").to_owned(), cluster }
     }
 
-    fn json(&self, line: &str) -> Value {
-        self.cluster.run(&format!("--json {line}")).ok().json()
-    }
-
     /// Runs a step of `tests/s3/ransomware.py` with an access key.
     fn s3(&self, step: &str, key: &Value) -> Said {
         let mut python = Command::new("python3");
@@ -89,7 +85,7 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     let cluster = &rehearsal.cluster;
     cluster.run("tenant create dijon").ok();
     cluster.run("tenant quota dijon --bytes 10MB").ok();
-    let [own, stolen] = [(); 2].map(|()| rehearsal.json("--tenant dijon s3 key add --preset full"));
+    let [own, stolen] = [(); 2].map(|()| rehearsal.cluster.json("--tenant dijon s3 key add --preset full"));
     rehearsal.s3("friday", &own);
     let other = cluster.client("tenant/demo").await.tenant("demo".parse().expect("a name"));
     let other = other.bucket(tests::BUCKET.parse().expect("a name"));
@@ -105,7 +101,7 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     let problems = cluster.problems();
     let alarm = problems.iter().find(|problem| problem["code"] == "MASS_DELETION").expect("the alarm");
     assert!(alarm.to_string().contains(text(&stolen["id"])), "{alarm}");
-    let incident = rehearsal.json("incident dijon");
+    let incident = rehearsal.cluster.json("incident dijon");
     assert_eq!(incident["actors"][0]["actor"]["access_key"], stolen["id"]);
     let (_, time) = text(&incident["restore_earlier"]).rsplit_once(' ').expect("a time");
     eprintln!("{}", cluster.run("incident dijon").ok().out);
@@ -139,13 +135,15 @@ async fn an_attack_is_noticed_stopped_and_undone() {
 
 /// A purge ends the refusal of writes. A copy of a bucket has the objects of that time.
 async fn purge_and_copy(rehearsal: &Rehearsal, time: &str) {
-    let copied =
-        rehearsal.json(&format!("restore dijon --as-of {time} --bucket archive --into evidence --yes"));
+    let copied = rehearsal
+        .cluster
+        .json(&format!("restore dijon --as-of {time} --bucket archive --into evidence --yes"));
     assert_eq!(copied["task"]["restore"]["counts"]["objects"], 2, "{copied}");
     rehearsal.cluster.run("--tenant dijon object stat evidence/minutes").ok();
     rehearsal.cluster.run("purge dijon").failed_with(&["destroys", "share", "--yes"]);
-    assert!(rehearsal.json("purge dijon --yes")["bytes"].as_u64() > Some(1_000_000));
-    let is_purged = async || (rehearsal.json("incident dijon")["deleted_versions"] == 0).then_some(());
+    assert!(rehearsal.cluster.json("purge dijon --yes")["bytes"].as_u64() > Some(1_000_000));
+    let is_purged =
+        async || (rehearsal.cluster.json("incident dijon")["deleted_versions"] == 0).then_some(());
     eventually("the intruder's versions are purged", is_purged).await;
     let plan = rehearsal.cluster.run(&format!("restore dijon --as-of {time} --dry-run")).ok().out;
     assert!(plan.contains("are purged"), "{plan}");
@@ -156,16 +154,19 @@ fn limit_deletions(rehearsal: &Rehearsal, key: &str) {
     let run = |line: &str| rehearsal.cluster.run(&format!("--tenant dijon {line}"));
     run(&format!("s3 key limit {key} --deleted-bytes 2MB")).ok();
     run(&format!("s3 key suspend {key}")).ok();
-    let listed = &rehearsal.json("--tenant dijon s3 key ls")[0];
+    let listed = &rehearsal.cluster.json("--tenant dijon s3 key ls")[0];
     assert_eq!(listed["deleted_limit"], json!({ "bytes": 2_000_000, "versions": null, "then": "suspend" }));
     assert!(listed["suspended_ms"].is_u64(), "{listed}");
-    assert_eq!(rehearsal.json("--tenant dijon bucket expiry share --remove town")["rules"], json!([]));
+    assert_eq!(
+        rehearsal.cluster.json("--tenant dijon bucket expiry share --remove town")["rules"],
+        json!([])
+    );
     run("tenant limit dijon --deleted-versions 1").ok();
     run("object rm share/letters/0").ok();
     run("object rm share/letters/1").ok();
     run("object rm share/letters/2").failed_with(&["frozen", "its limit"]);
     run("purge dijon --yes").failed_with(&["frozen"]);
-    assert_eq!(rehearsal.json("thaw --all")["thawed"], json!(["dijon"]));
+    assert_eq!(rehearsal.cluster.json("thaw --all")["thawed"], json!(["dijon"]));
 }
 
 /// Under the two-person rule, one operator stops the thief of a tenant's certificate and of her own, by the runbooks.
@@ -174,10 +175,7 @@ async fn stolen_certificates_are_stopped() {
     let cluster = TestCluster::start(Shape { metas: 1, disks: 1, ..shape() }).await;
     let issue = |role: &str, id: &str, out: &str| {
         let line = format!("ca issue --dir ca --role {role} --id {id} --out {out}");
-        program::run(
-            Command::new(program::path("cadoled")).current_dir(cluster.path()).args(line.split(' ')),
-        )
-        .ok();
+        cluster.cadoled(&line).ok();
         format!("{out}/{role}-{id}")
     };
     let run_as = |files: &str, line: &str| {
@@ -199,7 +197,7 @@ async fn stolen_certificates_are_stopped() {
 
     let thief = issue("tenant", "dijon", "stolen");
     run_as(&thief, "--tenant dijon object rm share/budget").ok();
-    let actor = &cluster.run("--json incident dijon").ok().json()["actors"][0];
+    let actor = &cluster.json("incident dijon")["actors"][0];
     assert_eq!(actor["actor"]["identity"], "tenant/dijon");
     let time = Timestamp::from_millis(actor["first_ms"].as_u64().expect("a time") - 1).to_exact_string();
     cluster.run("--tenant demo cert revoke-all tenant/dijon --yes").failed_with(&["belongs to tenant dijon"]);

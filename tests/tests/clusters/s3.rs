@@ -159,15 +159,14 @@ async fn import_tests(class: &str) {
 async fn locks_hold() {
     let s3 = S3::start().await;
     unit_tests(&s3, &["locks"]);
-    program::run(s3.cluster.clusterctl().args("tenant rm demo --with-objects --yes".split(' ')))
-        .failed_with(&["(locked)"]);
+    s3.cluster.run("tenant rm demo --with-objects --yes").failed_with(&["(locked)"]);
 }
 
 /// Requests that other stores answered incorrectly get the answers that clients expect.
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_are_answered_as_clients_expect() {
     let s3 = S3::start().await;
-    let operator = |line: &str| program::run(s3.cluster.clusterctl().args(line.split(' '))).ok();
+    let operator = |line: &str| s3.cluster.run(line).ok();
     operator("protect grants");
     operator("bucket create full --profile rs-4-2");
     operator("bucket quota full --bytes 1MB");
@@ -175,7 +174,7 @@ async fn requests_are_answered_as_clients_expect() {
     let usage = operator("--json usage demo").json();
     let full = usage.as_array().expect("buckets").iter().find(|bucket| bucket["bucket"] == "full");
     assert_eq!(full.expect("listed")["total_bytes"], 0);
-    let refused = program::run(s3.cluster.clusterctl().args(["tenant", "rm", "demo"]));
+    let refused = s3.cluster.run("tenant rm demo");
     refused.failed_with(&["buckets", "clusterctl tenant rm demo --with-objects"]);
     let removed = operator("--json tenant rm demo --with-objects --yes").json();
     assert_eq!(removed["task"]["slots_done"], removed["task"]["slots_total"], "{removed:#}");
@@ -194,7 +193,7 @@ async fn encrypted_objects_need_their_key() {
     s3.run(&format!("{aws} cp --quiet --recursive --sse AES256 tree s3://sealed"));
     s3.run(&format!("{aws} sync --quiet s3://sealed opened"));
     same(&home.join("tree"), &home.join("opened"));
-    let past = program::run(s3.cluster.clusterctl().args(["object", "get", "sealed/large", "-"]));
+    let past = s3.cluster.run("object get sealed/large -");
     past.failed_with(&["encrypted by an S3 gateway"]);
 
     let tenant_keys = home.join("tenant.keys");
@@ -265,7 +264,7 @@ async fn a_week_of_restic_raises_no_alarm() {
         let options = "-q --password-file password --pack-size 4 --compression off";
         s3.run(&format!("restic {options} -r s3:{endpoint}/backup {line}"))
     };
-    let alarm = || s3.cluster.run("--json tenant alarm demo").ok().json();
+    let alarm = || s3.cluster.json("tenant alarm demo");
     fs::write(s3.home.join("password"), "secret").expect("written");
     fs::create_dir(s3.home.join("tree")).expect("made");
     s3.cluster.run("tenant alarm demo 40").ok();

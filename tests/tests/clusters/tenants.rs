@@ -46,7 +46,7 @@ async fn verify(cluster: &TestCluster) {
         format!("{:016x}", made.expect("the same profile").version.0)
     };
     copy("own-key", |encryption| encryption.is_customers = true).await;
-    let report = cluster.run("--json s3 verify").ok().json();
+    let report = cluster.json("s3 verify");
     assert_eq!((&report["intact"], keys(&report, "unchecked")), (&json!(1), vec!["own-key"]), "{report}");
 
     let spoilt = copy("raced", |encryption| encryption.salts[1] ^= 1).await;
@@ -77,14 +77,14 @@ fn limit(cluster: &TestCluster) {
         ("", Some(500), Some(50_000_000)),
         (" --requests none", None, Some(50_000_000)),
     ] {
-        let told = cluster.run(&format!("--json tenant limit demo{options}")).ok().json();
+        let told = cluster.json(&format!("tenant limit demo{options}"));
         assert_eq!(
             told,
             json!({ "tenant": "demo", "requests_per_s": requests, "bytes_per_s": bytes }),
             "{options}"
         );
     }
-    assert_eq!(cluster.run("--json tenant ls").ok().json()[0]["bytes_per_s"], 50_000_000);
+    assert_eq!(cluster.json("tenant ls")[0]["bytes_per_s"], 50_000_000);
     cluster.run("tenant limit demo --bytes 0").failed_with(&["limit of 0"]);
     cluster.run("tenant limit nobody").failed_with(&["no tenant nobody"]);
 }

@@ -61,8 +61,7 @@ async fn racks_of_metadata_servers_and_new_labels_are_checked() {
     cluster.add_node(4, "r1");
     cluster.spawn("node-4");
     let waits = || cluster.problems().iter().any(|problem| problem["code"] == "LABEL_UNCONFIRMED");
-    let moves =
-        || cluster.run("--json rebalance --dry-run").ok().json()["plan"]["slots"].as_u64().expect("slots");
+    let moves = || cluster.json("rebalance --dry-run")["plan"]["slots"].as_u64().expect("slots");
     eventually("the label is noticed", async || waits().then_some(())).await;
     assert_eq!(moves(), 0);
     assert!(cluster.run("node ls").out.contains("r1, unconfirmed"));

@@ -94,7 +94,7 @@ async fn full_metadata_volumes_are_survived() {
     let keys = fill(&bucket).await;
     other("object put file files/a").ok();
     eventually("usage shows the shares", async || {
-        let usage = cluster.run("--json usage").ok().json();
+        let usage = cluster.json("usage");
         let [large, small] = [0, 1].map(|tenant| usage[tenant]["metadata_bytes"].as_u64().expect("a share"));
         ((3800..4400).contains(&(large / keys)) && small < 100_000).then_some(())
     })

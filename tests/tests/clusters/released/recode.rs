@@ -38,7 +38,7 @@ async fn the_cluster_of_0_3_is_recoded() {
 
     let load = Load::mixed(&cluster, 2, Duration::from_millis(100)).await;
     load.go_on(30, "before the recoding").await;
-    let begun = ctl(&cluster, &format!("{RECODE} --limit 1MB/s --yes --no-wait"));
+    let begun = cluster.json(&format!("{RECODE} --limit 1MB/s --yes --no-wait"));
     assert_eq!(["tolerates_before", "tolerates_after"].map(|name| &begun["plan"][name]["disks"]), [2, 3]);
     let id = &begun["task"]["id"];
     wait(&cluster, id, |task| task["bytes_done"] != 0).await;
@@ -47,7 +47,7 @@ async fn the_cluster_of_0_3_is_recoded() {
     load.go_on(20, "without the leader and a rack").await;
     read();
     [&leader, "rack-2"].iter().for_each(|name| cluster.start_again(name));
-    ctl(&cluster, &format!("task limit {id} 0"));
+    cluster.json(&format!("task limit {id} 0"));
     let ledger = load.finish("during the recoding").await;
     let task = wait(&cluster, id, |task| says(task, "the oldest backup")).await;
     let old_shard_bytes = task["bytes_done"].as_u64().expect("a number") / 4 * 6;
@@ -60,7 +60,7 @@ async fn the_cluster_of_0_3_is_recoded() {
     restart_later(&cluster, &daemons);
     wait(&cluster, id, |task| task["state"] == "done").await;
     cluster.wait_whole(&operator, HEALING).await;
-    ctl(&cluster, &format!("prove --all --recoding {id} --report recoded.json"));
+    cluster.json(&format!("prove --all --recoding {id} --report recoded.json"));
     assert!(
         cluster.run("prove verify recoded.json").ok().out.contains("recode profile \"rs-4-2\" to \"rs-8-3\"")
     );
@@ -77,7 +77,7 @@ async fn the_cluster_of_0_3_is_recoded() {
     let drill = cluster.run("--json meta drill copy --key-file later.key --scratch . --sample 20");
     assert_eq!((drill.code, drill.json()["objects_gone"].as_u64()), (Some(1), Some(0)), "{drill:?}");
     // A service still starts with the name of the old profile.
-    assert_eq!(ctl(&cluster, "bucket create files --profile rs-4-2")["profile"], "rs-8-3");
+    assert_eq!(cluster.json("bucket create files --profile rs-4-2")["profile"], "rs-8-3");
     read();
     let bucket = cluster.bucket().await;
     ledger.check(&bucket, "after the recoding").await;
@@ -85,10 +85,6 @@ async fn the_cluster_of_0_3_is_recoded() {
     check_objects(&operator, &objects, "after the recoding").await;
     daemons.iter().for_each(|name| cluster.kill(name));
     salvage(&cluster, &objects);
-}
-
-fn ctl(cluster: &TestCluster, line: &str) -> Value {
-    cluster.run(&format!("--json {line}")).ok().json()
 }
 
 /// Upgrades the cluster, adds the racks and the profile, and returns the names of all servers and nodes.
@@ -108,7 +104,7 @@ async fn grow(cluster: &TestCluster) -> Vec<String> {
     cluster.run(&format!("{RECODE} --dry-run")).failed_with(&["upgrade finalize"]);
     let operator = cluster.operator().await;
     eventually("the upgrade is finalized", async || operator.admin().finalize_upgrade().await.ok()).await;
-    ctl(cluster, "profile create rs-8-3 --k 8 --m 3");
+    cluster.json("profile create rs-8-3 --k 8 --m 3");
     daemons
 }
 

@@ -178,7 +178,7 @@ impl Rolling {
     /// Checks that every daemon is ready, and that daemons of the released version are refused.
     async fn refuses(&self, released: &Path) {
         let Self { cluster, operator, load, .. } = self;
-        let upgrade = program::run(cluster.clusterctl().args(["--json", "upgrade", "status"])).ok().json();
+        let upgrade = cluster.json("upgrade status");
         assert_eq!(upgrade["finalized"], true, "{upgrade:#}");
         let listed = upgrade["daemons"].as_array().expect("a list");
         assert_eq!(listed.len(), daemons(cluster).len(), "{upgrade:#}");
