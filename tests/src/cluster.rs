@@ -116,6 +116,11 @@ impl TestCluster {
         self.layout.select(name).expect("a name of the layout")
     }
 
+    /// The metadata servers and the storage nodes.
+    pub fn metas_and_nodes(&self) -> Vec<String> {
+        [self.names("metas"), self.names("nodes")].concat()
+    }
+
     /// The number in a daemon's name.
     pub fn number(name: &str) -> u64 {
         name.rsplit('-').next().and_then(|number| number.parse().ok()).expect("a daemon's name")

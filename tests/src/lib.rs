@@ -36,7 +36,7 @@ pub use cluster::{PLANTED_KEY, TestCluster, free_address, shape};
 pub use content::{Content, ContentSource, Random};
 pub use ledger::{Ledger, Verdict};
 pub use load::{Load, SIZES};
-pub use objects::{BUCKET, TIMEOUT, get, get_range, key, put, put_with};
+pub use objects::{BUCKET, TIMEOUT, get, get_range, get_with, key, put, put_with};
 
 /// The absolute path of `tests` in the repository. It is not compiled in, because `.ci/run` uses compiled tests in another place.
 pub fn directory() -> &'static Path {

@@ -51,7 +51,7 @@ pub async fn put_with(
 ///
 /// The error of the library.
 pub async fn get(bucket: &Bucket<Host>, name: &str) -> Result<Vec<u8>, GetError> {
-    collect(bucket, name, None).await
+    get_with(bucket, name, GetOptions { range: None, timeout: Some(TIMEOUT) }).await
 }
 
 /// Gets a part of an object.
@@ -60,11 +60,15 @@ pub async fn get(bucket: &Bucket<Host>, name: &str) -> Result<Vec<u8>, GetError>
 ///
 /// The error of the library.
 pub async fn get_range(bucket: &Bucket<Host>, name: &str, range: Range<u64>) -> Result<Vec<u8>, GetError> {
-    collect(bucket, name, Some(range)).await
+    get_with(bucket, name, GetOptions { range: Some(range), timeout: Some(TIMEOUT) }).await
 }
 
-async fn collect(bucket: &Bucket<Host>, name: &str, range: Option<Range<u64>>) -> Result<Vec<u8>, GetError> {
-    let options = GetOptions { range, timeout: Some(TIMEOUT) };
+/// Gets the bytes that `options` select.
+///
+/// # Errors
+///
+/// The error of the library.
+pub async fn get_with(bucket: &Bucket<Host>, name: &str, options: GetOptions) -> Result<Vec<u8>, GetError> {
     let mut object = bucket.get(&key(name), options).await?;
     let mut all = Vec::new();
     while let Some(bytes) = object.next().await? {

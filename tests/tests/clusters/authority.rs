@@ -12,7 +12,7 @@ use crate::backups::{lose_disks, start_empty};
 async fn start() -> TestCluster {
     let cluster = TestCluster::make(Shape { disks: 1, ..shape() }).await;
     trust(&cluster, "certs/ca.crt", &["ca"]);
-    let configs = daemons(&cluster).into_iter().map(|name| cluster.config_of(&name));
+    let configs = cluster.metas_and_nodes().into_iter().map(|name| cluster.config_of(&name));
     for file in configs.chain([cluster.path().join("clusterctl.toml")]) {
         let text = fs::read_to_string(&file).expect("read");
         fs::write(file, text.replace("ca/ca.crt", "certs/ca.crt")).expect("written");
@@ -44,10 +44,6 @@ fn trust(cluster: &TestCluster, file: &str, authorities: &[&str]) {
     fs::write(cluster.path().join(file), String::from_iter(authorities.iter().map(read))).expect("written");
 }
 
-fn daemons(cluster: &TestCluster) -> Vec<String> {
-    [cluster.names("metas"), cluster.names("nodes")].concat()
-}
-
 /// The data and its lock are there, and an empty server accepts the cluster's history and can lead.
 async fn check(cluster: &TestCluster) {
     cluster.wait_whole(&cluster.operator().await, TIMEOUT).await;
@@ -75,10 +71,10 @@ async fn a_lost_key_is_replaced_while_the_cluster_serves() {
         .await;
     };
     trust(&cluster, "certs/ca.crt", &["old-ca", "ca"]);
-    for name in daemons(&cluster) {
+    for name in cluster.metas_and_nodes() {
         reload(&name, 1).await;
     }
-    for name in daemons(&cluster) {
+    for name in cluster.metas_and_nodes() {
         issue(&cluster, &name);
         reload(&name, 2).await;
         cluster.run(&format!("object put original files/{name}")).ok();
@@ -94,7 +90,7 @@ async fn a_stolen_key_opens_nothing_afterwards() {
     cluster.kill("metas");
     cluster.kill("nodes");
     trust(&cluster, "certs/ca.crt", &["ca"]);
-    daemons(&cluster).iter().for_each(|name| issue(&cluster, name));
+    cluster.metas_and_nodes().iter().for_each(|name| issue(&cluster, name));
     issue(&cluster, "operator-developer");
     let others = ["meta-1", "meta-2"];
     lose_disks(&cluster, &others);

@@ -9,7 +9,9 @@ use os::Host;
 use proto::wire::request::Call;
 use proto::{ExtentId, MetaId, Role, wire};
 use tests::peer::Peer;
-use tests::{Content, ContentSource, Ledger, Load, Random, TestCluster, get, key, put, shape, shards};
+use tests::{
+    Content, ContentSource, Ledger, Load, Random, TestCluster, get, get_with, key, put, shape, shards,
+};
 
 /// Longest time until all lost redundancy is restored, on a busy machine. Includes failure detection, repair and moves.
 const HEALING: Duration = Duration::from_secs(120);
@@ -224,7 +226,7 @@ async fn three_are_gone(cluster: &TestCluster, bucket: &Bucket<Host>, ledger: &L
     let mut lost = 0;
     for ((name, content), stat) in objects.iter().zip(&stats) {
         let start = Instant::now();
-        let read = read_within(bucket, name, LIMIT).await;
+        let read = get_with(bucket, name, GetOptions { range: None, timeout: Some(LIMIT) }).await;
         assert!(start.elapsed() < LIMIT + Duration::from_secs(20), "{name} took {:?}", start.elapsed());
         match read {
             Ok(bytes) => assert_eq!(content.difference(&bytes), None, "{name}"),
@@ -240,16 +242,6 @@ async fn three_are_gone(cluster: &TestCluster, bucket: &Bucket<Host>, ledger: &L
     assert!(lost > 0, "three nodes were gone and everything could be read: the test tests nothing");
     eprintln!("three nodes frozen: {lost} of {} objects out of reach", objects.len());
     gone.iter().for_each(|node| cluster.resume(&format!("node-{node}")));
-}
-
-async fn read_within(bucket: &Bucket<Host>, name: &str, limit: Duration) -> Result<Vec<u8>, GetError> {
-    let mut object =
-        bucket.get(&key(name), GetOptions { timeout: Some(limit), ..Default::default() }).await?;
-    let mut all = Vec::new();
-    while let Some(bytes) = object.next().await? {
-        all.extend_from_slice(&bytes);
-    }
-    Ok(all)
 }
 
 /// Returns true if each extent has `k` slots on nodes outside `gone`.

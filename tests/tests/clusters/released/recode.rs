@@ -89,7 +89,7 @@ async fn the_cluster_of_0_3_is_recoded() {
 
 /// Upgrades the cluster, adds the racks and the profile, and returns the names of all servers and nodes.
 async fn grow(cluster: &TestCluster) -> Vec<String> {
-    let mut daemons = [cluster.names("metas"), cluster.names("nodes")].concat();
+    let mut daemons = cluster.metas_and_nodes();
     // The fill level of the disks must not depend on the other files of the machine.
     cluster.limit_disks("2GiB");
     for id in 7..=12_u64 {

@@ -59,7 +59,7 @@ async fn upgrade(release: &str, route: Route) {
     let programs = version.programs(cluster.path());
     let released = programs.join("cadoled");
     let today = program::path("cadoled");
-    daemons(&cluster).iter().for_each(|name| cluster.spawn_as(name, &released));
+    cluster.metas_and_nodes().iter().for_each(|name| cluster.spawn_as(name, &released));
     cluster.found().await;
     let operator = cluster.operator().await;
     cluster.wait_for(&operator, HEALING, "all disks serve", starting).await;
@@ -104,11 +104,6 @@ async fn upgrade(release: &str, route: Route) {
     ledger.check(&bucket, "after the upgrade").await;
     delete_all(&bucket, &ledger).await;
     check_objects(&operator, &version.objects(), version.name()).await;
-}
-
-/// The metadata servers and the storage nodes.
-fn daemons(cluster: &TestCluster) -> Vec<String> {
-    [cluster.names("metas"), cluster.names("nodes")].concat()
 }
 
 /// The id of the daemon with this name, if it is a metadata server.
@@ -181,7 +176,7 @@ impl Rolling {
         let upgrade = cluster.json("upgrade status");
         assert_eq!(upgrade["finalized"], true, "{upgrade:#}");
         let listed = upgrade["daemons"].as_array().expect("a list");
-        assert_eq!(listed.len(), daemons(cluster).len(), "{upgrade:#}");
+        assert_eq!(listed.len(), cluster.metas_and_nodes().len(), "{upgrade:#}");
         assert!(listed.iter().all(|daemon| daemon["ready"] == true), "{upgrade:#}");
         // Each release has its own words for a refused greeting.
         let of_nodes = ["upgrade the older one", "upgrade this one", "upgrade the peer"];
