@@ -15,8 +15,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::watchdog::Watchdog;
-use crate::{BUCKET, peer, ports, program};
+use crate::{BUCKET, peer, ports, program, watchdog};
 
 /// A process runs one cluster at a time, so that a plain `cargo test` does not delay heartbeats for longer than [`shape`] allows.
 static TURN: Semaphore = Semaphore::const_new(1);
@@ -48,7 +47,7 @@ pub struct TestCluster {
     layout: Layout,
     program: PathBuf,
     children: Mutex<BTreeMap<String, Child>>,
-    _watchdog: Watchdog,
+    _watchdog: program::Running,
     /// Reserves the ports, also while a daemon is down.
     _ports: Vec<TcpListener>,
     _turn: SemaphorePermit<'static>,
@@ -83,7 +82,7 @@ impl TestCluster {
     async fn of(dir: TempDir, layout: Layout, turn: SemaphorePermit<'static>) -> Self {
         Self {
             _ports: ports::take(&layout).await,
-            _watchdog: Watchdog::start(dir.path()),
+            _watchdog: watchdog::start(dir.path()),
             dir: Some(dir),
             layout,
             program: program::path("cadoled"),
