@@ -1,22 +1,12 @@
 //! The portal, with real gateways, a real OpenID provider and a real browser. The scripts in `tests/portal` start them all.
 
-use prerequisites::Prerequisite;
 use tests::program;
 
-use crate::vault::isolated;
+use crate::vault::isolated_tests;
 
 /// Runs modules of `tests/portal`, which share one cluster.
 fn run(modules: &[&str]) {
-    let probe = program::run(&mut isolated("true"));
-    if probe.code != Some(0) {
-        return Prerequisite::Root.skip(probe.err.trim());
-    }
-    let mut python = isolated("python3");
-    python
-        .args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest"])
-        .args(prerequisites::selected(modules));
-    python.current_dir(tests::directory().join("portal"));
-    python.env("TMPDIR", std::env::temp_dir());
+    let Some(mut python) = isolated_tests("portal", modules) else { return };
     python.env("NODE_PATH", program::path("cadole-portal").with_file_name("portal/node_modules"));
     python.envs(std::env::var_os("CADOLE_SCREENSHOTS").map(|dir| ("CADOLE_SCREENSHOTS", dir)));
     eprintln!("{}", program::run(&mut python).ok().err);

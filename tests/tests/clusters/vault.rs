@@ -10,7 +10,7 @@ use tests::program;
 const ISOLATE: &str = "--pdeathsig KILL unshare --mount --net --pid --fork --kill-child --mount-proc";
 
 /// A command that runs as [`ISOLATE`] describes.
-pub(super) fn isolated(name: &str) -> Command {
+fn isolated(name: &str) -> Command {
     let built = program::path("clusterctl").parent().expect("a directory").to_owned();
     let mut command = Command::new("setpriv");
     command.args(ISOLATE.split(' ')).arg(name).env_clear().env("LC_ALL", "C.UTF-8");
@@ -18,19 +18,26 @@ pub(super) fn isolated(name: &str) -> Command {
     command
 }
 
-/// Runs a class of tests in `tests/vault`. A failure prints each command with its output.
-pub(super) fn run(class: &str, variables: &[(&str, &Path)]) {
+/// An isolated command that runs Python tests in this folder of `tests`. `None` if the machine cannot isolate it.
+pub(super) fn isolated_tests(folder: &str, names: &[&str]) -> Option<Command> {
     let probe = program::run(&mut isolated("true"));
     if probe.code != Some(0) {
-        return Prerequisite::Root.skip(probe.err.trim());
+        Prerequisite::Root.skip(probe.err.trim());
+        return None;
     }
     let mut python = isolated("python3");
     python
         .args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest"])
-        .args(prerequisites::selected(&[class]));
-    python.current_dir(tests::directory().join("vault"));
-    python.env("TMPDIR", std::env::temp_dir()).envs(variables.iter().copied());
-    program::run(&mut python).ok();
+        .args(prerequisites::selected(names));
+    python.current_dir(tests::directory().join(folder));
+    python.env("TMPDIR", std::env::temp_dir());
+    Some(python)
+}
+
+/// Runs a class of tests in `tests/vault`. A failure prints each command with its output.
+pub(super) fn run(class: &str, variables: &[(&str, &Path)]) {
+    let Some(mut python) = isolated_tests("vault", &[class]) else { return };
+    program::run(python.envs(variables.iter().copied())).ok();
 }
 
 /// The main site's directories are deleted. Restic and the AWS CLI go on at the second site with their keys and version ids,
