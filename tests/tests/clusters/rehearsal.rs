@@ -85,7 +85,7 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     let cluster = &rehearsal.cluster;
     cluster.run("tenant create dijon").ok();
     cluster.run("tenant quota dijon --bytes 10MB").ok();
-    let [own, stolen] = [(); 2].map(|()| rehearsal.cluster.json("--tenant dijon s3 key add --preset full"));
+    let [own, stolen] = [(); 2].map(|()| cluster.json("--tenant dijon s3 key add --preset full"));
     rehearsal.s3("friday", &own);
     let other = cluster.client("tenant/demo").await.tenant("demo".parse().expect("a name"));
     let other = other.bucket(tests::BUCKET.parse().expect("a name"));
@@ -101,7 +101,7 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     let problems = cluster.problems();
     let alarm = problems.iter().find(|problem| problem["code"] == "MASS_DELETION").expect("the alarm");
     assert!(alarm.to_string().contains(text(&stolen["id"])), "{alarm}");
-    let incident = rehearsal.cluster.json("incident dijon");
+    let incident = cluster.json("incident dijon");
     assert_eq!(incident["actors"][0]["actor"]["access_key"], stolen["id"]);
     let (_, time) = text(&incident["restore_earlier"]).rsplit_once(' ').expect("a time");
     eprintln!("{}", cluster.run("incident dijon").ok().out);
@@ -129,44 +129,39 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     assert!(cluster.problems().iter().all(|problem| problem["code"] != "MASS_DELETION"));
     writer.finish("the other tenant").await.check(&other, "after the attack").await;
 
-    purge_and_copy(&rehearsal, time).await;
-    limit_deletions(&rehearsal, text(&own["id"]));
+    purge_and_copy(cluster, time).await;
+    limit_deletions(cluster, text(&own["id"]));
 }
 
 /// A purge ends the refusal of writes. A copy of a bucket has the objects of that time.
-async fn purge_and_copy(rehearsal: &Rehearsal, time: &str) {
-    let copied = rehearsal
-        .cluster
-        .json(&format!("restore dijon --as-of {time} --bucket archive --into evidence --yes"));
+async fn purge_and_copy(cluster: &TestCluster, time: &str) {
+    let copied =
+        cluster.json(&format!("restore dijon --as-of {time} --bucket archive --into evidence --yes"));
     assert_eq!(copied["task"]["restore"]["counts"]["objects"], 2, "{copied}");
-    rehearsal.cluster.run("--tenant dijon object stat evidence/minutes").ok();
-    rehearsal.cluster.run("purge dijon").failed_with(&["destroys", "share", "--yes"]);
-    assert!(rehearsal.cluster.json("purge dijon --yes")["bytes"].as_u64() > Some(1_000_000));
-    let is_purged =
-        async || (rehearsal.cluster.json("incident dijon")["deleted_versions"] == 0).then_some(());
+    cluster.run("--tenant dijon object stat evidence/minutes").ok();
+    cluster.run("purge dijon").failed_with(&["destroys", "share", "--yes"]);
+    assert!(cluster.json("purge dijon --yes")["bytes"].as_u64() > Some(1_000_000));
+    let is_purged = async || (cluster.json("incident dijon")["deleted_versions"] == 0).then_some(());
     eventually("the intruder's versions are purged", is_purged).await;
-    let plan = rehearsal.cluster.run(&format!("restore dijon --as-of {time} --dry-run")).ok().out;
+    let plan = cluster.run(&format!("restore dijon --as-of {time} --dry-run")).ok().out;
     assert!(plan.contains("are purged"), "{plan}");
 }
 
 /// The deletion that exceeds a tenant's limit is its last one.
-fn limit_deletions(rehearsal: &Rehearsal, key: &str) {
-    let run = |line: &str| rehearsal.cluster.run(&format!("--tenant dijon {line}"));
+fn limit_deletions(cluster: &TestCluster, key: &str) {
+    let run = |line: &str| cluster.run(&format!("--tenant dijon {line}"));
     run(&format!("s3 key limit {key} --deleted-bytes 2MB")).ok();
     run(&format!("s3 key suspend {key}")).ok();
-    let listed = &rehearsal.cluster.json("--tenant dijon s3 key ls")[0];
+    let listed = &cluster.json("--tenant dijon s3 key ls")[0];
     assert_eq!(listed["deleted_limit"], json!({ "bytes": 2_000_000, "versions": null, "then": "suspend" }));
     assert!(listed["suspended_ms"].is_u64(), "{listed}");
-    assert_eq!(
-        rehearsal.cluster.json("--tenant dijon bucket expiry share --remove town")["rules"],
-        json!([])
-    );
+    assert_eq!(cluster.json("--tenant dijon bucket expiry share --remove town")["rules"], json!([]));
     run("tenant limit dijon --deleted-versions 1").ok();
     run("object rm share/letters/0").ok();
     run("object rm share/letters/1").ok();
     run("object rm share/letters/2").failed_with(&["frozen", "its limit"]);
     run("purge dijon --yes").failed_with(&["frozen"]);
-    assert_eq!(rehearsal.cluster.json("thaw --all")["thawed"], json!(["dijon"]));
+    assert_eq!(cluster.json("thaw --all")["thawed"], json!(["dijon"]));
 }
 
 /// Under the two-person rule, one operator stops the thief of a tenant's certificate and of her own, by the runbooks.
