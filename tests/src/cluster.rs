@@ -203,6 +203,13 @@ impl TestCluster {
         found.map(|(_, address)| address.clone()).expect("a daemon of the layout")
     }
 
+    /// The environment variables for S3 clients of the gateway `s3-1`.
+    pub fn s3_variables(&self) -> BTreeMap<String, String> {
+        let text = std::fs::read_to_string(self.path().join("s3-1/env")).expect("the variables");
+        let words = text.split_whitespace().filter_map(|word| word.split_once('='));
+        words.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    }
+
     /// Returns the name of the leading metadata server.
     pub async fn leader(&self, cluster: &Cluster<Host>) -> String {
         let status = cluster.admin().status().await.expect("a leader");

@@ -28,9 +28,7 @@ impl Rehearsal {
         let access = Access::open_or_make(cluster.path(), cluster.layout()).await.expect("an access key");
         cluster.spawn(&access.gateway);
         eventually("the gateway listens", async || access.is_served().then_some(())).await;
-        let variables = std::fs::read_to_string(&access.variables).expect("the variables");
-        let endpoint = variables.split_whitespace().find_map(|word| word.strip_prefix("AWS_ENDPOINT_URL="));
-        Self { endpoint: endpoint.expect("an endpoint").to_owned(), cluster }
+        Self { endpoint: cluster.s3_variables()["AWS_ENDPOINT_URL"].clone(), cluster }
     }
 
     /// Runs a step of `tests/s3/ransomware.py` with an access key.

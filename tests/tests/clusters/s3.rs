@@ -33,9 +33,7 @@ impl S3 {
             assert!(began.elapsed() < Duration::from_secs(60), "the gateway does not listen");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        let text = fs::read_to_string(&access.variables).expect("the variables");
-        let words = text.split_whitespace().filter_map(|word| word.split_once('='));
-        let variables = words.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let variables = cluster.s3_variables();
         let home = cluster.path().join("clients");
         fs::create_dir(&home).expect("made");
         Self { cluster, access, variables, home }

@@ -31,9 +31,8 @@ async fn verify(cluster: &TestCluster) {
         cadoled::dev::Access::open_or_make(cluster.path(), cluster.layout()).await.expect("an access key");
     cluster.spawn(&access.gateway);
     let bucket = cluster.bucket().await;
-    let variables = std::fs::read_to_string(&access.variables).expect("the variables");
     let mut python = Command::new("/usr/bin/python3");
-    python.env_clear().envs(variables.split_whitespace().filter_map(|word| word.split_once('=')));
+    python.env_clear().envs(cluster.s3_variables());
     python.env("HOME", cluster.path()).env("AWS_EC2_METADATA_DISABLED", "true");
     program::run(python.args(["-c", UPLOAD, bucket.name().as_str()])).ok();
 

@@ -18,10 +18,7 @@ pub(super) struct Gateways {
 impl Gateways {
     /// The gateway that `cadoled dev` has started.
     pub(super) fn of_dev(cluster: &TestCluster) -> Self {
-        let text = fs::read_to_string(cluster.path().join("s3-1/env")).expect("the variables");
-        let words = text.split_whitespace().filter_map(|word| word.split_once('='));
-        let variables: BTreeMap<_, _> =
-            words.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let variables = cluster.s3_variables();
         Self { endpoints: vec![variables["AWS_ENDPOINT_URL"].clone()], variables }
     }
 
