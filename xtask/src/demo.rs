@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::Args;
-use comfy_table::{CellAlignment, Table};
+use comfy_table::presets;
 
 use crate::cluster::Cluster;
 use crate::tree::{self, Tree};
-use crate::{packages, run};
+use crate::{packages, run, table};
 
 /// Time limit for the repair.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -138,9 +138,8 @@ impl Report {
 
     #[allow(clippy::cast_precision_loss)]
     fn print(&self) {
-        let mut table = Table::new();
-        table.load_preset(comfy_table::presets::UTF8_BORDERS_ONLY);
-        table.set_header(["phase", "files", "bytes", "seconds", "MB/s", "lost"]);
+        let header = ["phase", "files", "bytes", "seconds", "MB/s", "lost"];
+        let mut table = table::new(presets::UTF8_BORDERS_ONLY, &header, 1..5);
         for (name, files, bytes, took) in &self.rows {
             let rate = *bytes as f64 / 1e6 / took.as_secs_f64();
             table.add_row([
@@ -152,11 +151,6 @@ impl Report {
                 // If any data was lost, the demo has already ended with an error.
                 "nothing".to_owned(),
             ]);
-        }
-        for column in 1..5 {
-            if let Some(column) = table.column_mut(column) {
-                column.set_cell_alignment(CellAlignment::Right);
-            }
         }
         println!("{table}");
         println!("healed in {:.1} s: every stripe is whole and in a legal place", self.healed.as_secs_f64());

@@ -17,6 +17,7 @@ mod rocksdb;
 mod run;
 mod s3_tests;
 mod sim;
+mod table;
 mod test;
 mod tools;
 mod tree;

@@ -10,8 +10,7 @@ use comfy_table::{Table, presets};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, resident_bytes};
-use crate::sim::align_right;
-use crate::{cpu, run};
+use crate::{cpu, run, table};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
@@ -125,9 +124,8 @@ pub(super) fn watched<T>(
 
 /// A table in Markdown with a title and numbers in each row.
 pub(super) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> Table {
-    let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(header).add_rows(rows);
-    align_right(&mut table, 1..header.len());
+    let mut table = table::new(presets::ASCII_MARKDOWN, header, 1..header.len());
+    table.add_rows(rows);
     table
 }
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 
-use comfy_table::{Table, presets};
+use comfy_table::presets;
 
 use super::first::FirstPass;
 use super::planted::{Planted, PlantedFault};
 use super::trial::{Outcome, Trial};
-use crate::sim::align_right;
+use crate::table;
 
 /// Prints how many branches of each part were taken, and lists the remaining branches in a file.
 ///
@@ -26,8 +26,7 @@ pub(super) fn reach(planted: &Planted, first: &FirstPass) -> anyhow::Result<()> 
             writeln!(unreached, "{}", line(place))?;
         }
     }
-    let mut table = Table::new();
-    table.load_preset(presets::UTF8_FULL_CONDENSED).set_header(["part", "branches", "taken", "%"]);
+    let mut table = table::new(presets::UTF8_FULL_CONDENSED, &["part", "branches", "taken", "%"], 1..4);
     let row = |name: &str, all: usize, reached: usize| {
         [name.to_owned(), all.to_string(), reached.to_string(), (reached * 100 / all.max(1)).to_string()]
     };
@@ -36,7 +35,6 @@ pub(super) fn reach(planted: &Planted, first: &FirstPass) -> anyhow::Result<()> 
     }
     let sum = parts.values().fold((0, 0), |sum, part| (sum.0 + part.0, sum.1 + part.1));
     table.add_row(row("all", sum.0, sum.1));
-    align_right(&mut table, 1..4);
     let path = planted.dir.join("unreached.txt");
     fs::write(&path, unreached)?;
     println!("{table}\nbranches taken by {} seeds; the others: {}", first.seeds().count(), path.display());

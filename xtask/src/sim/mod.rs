@@ -44,7 +44,6 @@ use seeds::{SeedRange, Seeds};
 use stop::Stop;
 
 pub(crate) use seeds::fresh as fresh_seed;
-pub(crate) use summary::align_right;
 
 /// The default duration of a campaign.
 const CAMPAIGN: Duration = Duration::from_secs(60);

@@ -12,7 +12,7 @@ use super::commit::Commit;
 use super::hunt::{self, Bug, Until};
 use super::program::Program;
 use super::stop::INTERRUPTED;
-use super::summary::align_right;
+use crate::table;
 
 /// All planted bugs, or the one named `only`. A `recipe` replaces their own.
 ///
@@ -73,9 +73,8 @@ pub(crate) fn run(
 }
 
 fn table(bugs: &[Bug]) -> Table {
-    let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN);
-    table.set_header(["planted bug", "hits", "seconds", "first seed", "checkers"]);
+    let header = ["planted bug", "hits", "seconds", "first seed", "checkers"];
+    let mut table = table::new(presets::ASCII_MARKDOWN, &header, 1..4);
     for bug in bugs {
         let checkers: BTreeSet<&str> = bug.hits.values().map(String::as_str).collect();
         table.add_row([
@@ -86,6 +85,5 @@ fn table(bugs: &[Bug]) -> Table {
             Vec::from_iter(checkers).join(", "),
         ]);
     }
-    align_right(&mut table, 1..4);
     table
 }

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use comfy_table::{CellAlignment, Table, presets};
+use comfy_table::{Table, presets};
 use serde::Serialize;
 
 use super::program::Run;
 use super::report::{Kind, refused};
+use crate::table;
 
 /// The totals of all runs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -101,22 +102,18 @@ impl Summary {
     }
 
     fn excuse_table(&self) -> Table {
-        let mut table = Table::new();
-        table.load_preset(presets::UTF8_BORDERS_ONLY).set_header(["excuse", "seeds", "uses"]);
+        let mut table = table::new(presets::UTF8_BORDERS_ONLY, &["excuse", "seeds", "uses"], 1..3);
         for (excuse, [seeds, uses]) in &self.excuses {
             table.add_row([excuse.clone(), seeds.to_string(), uses.to_string()]);
         }
-        align_right(&mut table, 1..3);
         table
     }
 
     /// The faults, and below each feature the number of seeds in which it has met them, or the feature of the row.
     fn fault_table(&self) -> Table {
-        let mut table = Table::new();
-        let header = ["fault or feature", "struck", "refused"]
-            .into_iter()
-            .chain(self.crossed.keys().map(String::as_str));
-        table.load_preset(presets::UTF8_BORDERS_ONLY).set_header(header);
+        let mut header = vec!["fault or feature", "struck", "refused"];
+        header.extend(self.crossed.keys().map(String::as_str));
+        let mut table = table::new(presets::UTF8_BORDERS_ONLY, &header, 1..header.len());
         let met = self.crossed.values().flat_map(BTreeMap::keys);
         let mut rows: BTreeMap<&str, (u64, u64)> = met.map(|name| (name.as_str(), (0, 0))).collect();
         for (name, count) in &self.faults {
@@ -133,7 +130,6 @@ impl Summary {
                 .map(|count| if count == 0 { String::new() } else { count.to_string() });
             table.add_row([class.to_owned()].into_iter().chain(cells));
         }
-        align_right(&mut table, 1..3 + self.crossed.len());
         table
     }
 }
@@ -169,15 +165,6 @@ impl fmt::Display for Summary {
 /// Divides `whole` by `part`. Returns 0 if `part` is 0.
 pub(crate) fn ratio(whole: f64, part: f64) -> f64 {
     if part > 0.0 { whole / part } else { 0.0 }
-}
-
-/// Aligns the numbers in these columns to the right.
-pub(crate) fn align_right(table: &mut Table, columns: std::ops::Range<usize>) {
-    for column in columns {
-        if let Some(column) = table.column_mut(column) {
-            column.set_cell_alignment(CellAlignment::Right);
-        }
-    }
 }
 
 #[cfg(test)]

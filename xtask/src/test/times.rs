@@ -3,10 +3,9 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use comfy_table::{Table, presets};
+use comfy_table::presets;
 
-use crate::cpu;
-use crate::sim::align_right;
+use crate::{cpu, table};
 
 /// The steps so far, in order.
 #[derive(Default)]
@@ -34,14 +33,13 @@ impl Times {
 
 impl fmt::Display for Times {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut table = Table::new();
-        table.load_preset(presets::UTF8_BORDERS_ONLY).set_header(["step", "seconds", "of processor time"]);
+        let mut table =
+            table::new(presets::UTF8_BORDERS_ONLY, &["step", "seconds", "of processor time"], 1..3);
         let all =
             ("all", self.steps.iter().map(|step| step.1).sum(), self.steps.iter().map(|step| step.2).sum());
         for (name, took, cpu) in self.steps.iter().chain([&all]) {
             table.add_row([(*name).to_owned(), took.as_secs().to_string(), format!("{cpu:.0}")]);
         }
-        align_right(&mut table, 1..3);
         table.fmt(f)
     }
 }
