@@ -12,7 +12,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::{cpu, run};
+use crate::{procfs, run};
 
 /// A running cluster. Dropping it stops the cluster.
 pub(crate) struct Cluster {
@@ -162,7 +162,7 @@ impl Cluster {
 
     /// User and system CPU time of all the cluster's daemons so far.
     pub(crate) fn cpu_seconds(&self) -> f64 {
-        self.daemons().into_iter().filter_map(|(_, pid)| cpu::seconds_of(pid)).sum()
+        self.daemons().into_iter().filter_map(|(_, pid)| procfs::cpu_seconds(pid)).sum()
     }
 
     /// The processes of all daemons.
@@ -173,7 +173,7 @@ impl Cluster {
     /// The bytes that the running storage nodes have read from and written to devices so far.
     pub(crate) fn node_io(&self) -> Io {
         let nodes = self.daemons().into_iter().filter(|(name, _)| name.starts_with("node-"));
-        Io(nodes.filter_map(|(_, pid)| Some((pid, io_of(pid)?))).collect())
+        Io(nodes.filter_map(|(_, pid)| Some((pid, procfs::io_bytes(pid)?))).collect())
     }
 
     /// Names and process ids of the running daemons.
@@ -209,20 +209,6 @@ impl Io {
         let all = self.0.iter().filter_map(since);
         all.fold((0, 0), |(reads, writes), (read, written)| (reads + read, writes + written))
     }
-}
-
-/// Reads `/proc/PID/io`, see proc(5). `None` if the process is not running.
-fn io_of(pid: u32) -> Option<(u64, u64)> {
-    let text = fs::read_to_string(format!("/proc/{pid}/io")).ok()?;
-    let of = |key: &str| text.lines().find_map(|line| line.strip_prefix(key))?.trim().parse().ok();
-    Some((of("read_bytes:")?, of("write_bytes:")?))
-}
-
-/// Reads `VmRSS`, see proc(5). `None` if the process is not running.
-pub(crate) fn resident_bytes(pid: u32) -> Option<u64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.trim().strip_suffix(" kB")?.parse::<u64>().ok().map(|kib| kib * 1024)
 }
 
 impl Drop for Cluster {

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use anyhow::{Context, bail};
 
-use crate::{cpu, rocksdb};
+use crate::{procfs, rocksdb};
 
 /// The duration of the first build, for messages.
 const FIRST_BUILD: &str = "some twenty minutes of processor time";
@@ -126,7 +126,7 @@ pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathB
     } else {
         eprintln!("building {names}: the first time with all libraries, {FIRST_BUILD}");
     }
-    let (began, cpu_before) = (Instant::now(), cpu::seconds_of_children());
+    let (began, cpu_before) = (Instant::now(), procfs::cpu_seconds_of_children());
     // Cargo compiles each library with the features that any selected package wants. With the whole workspace, programs
     // and tests share all libraries. Programs that operators install must not get the features of the tests.
     let is_installed =
@@ -139,7 +139,7 @@ pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathB
     let programs: Vec<&str> = programs.iter().flat_map(|program| ["--bin", program]).collect();
     let from_source = (profile == Profile::Packaged).then_some((rocksdb::FROM_SOURCE, "1"));
     cargo(&[&["build", ANY_COMPILER], selection, options, &programs].concat(), from_source.as_slice())?;
-    let cpu = cpu::seconds_of_children() - cpu_before;
+    let cpu = procfs::cpu_seconds_of_children() - cpu_before;
     eprintln!("built {names} in {:.0} s, {cpu:.0} s of processor time", began.elapsed().as_secs_f64());
     Ok(dir)
 }

@@ -11,7 +11,7 @@ use anyhow::{Context, ensure};
 use super::load::table;
 use super::{home, machine};
 use crate::cluster::Cluster;
-use crate::cpu;
+use crate::procfs;
 
 const SHAPE: [&str; 6] = ["--racks", "5", "--nodes-per-rack", "3", "--disks", "1"];
 const DISKS_OF_NODE: u32 = 20;
@@ -68,7 +68,7 @@ fn measure(cluster: &Cluster, home: &Path, title: &str) -> anyhow::Result<Vec<St
     let daemons = [format!("meta-{leader}"), format!("meta-{}", leader % 3 + 1), "node-1".to_owned()];
     let seconds_of = |daemon: &String| {
         let pid = fs::read_to_string(home.join(daemon).join("pid")).ok()?;
-        cpu::seconds_of(pid.split_whitespace().next()?.parse().ok()?)
+        procfs::cpu_seconds(pid.split_whitespace().next()?.parse().ok()?)
     };
     let seconds = || daemons.iter().map(seconds_of).collect::<Option<Vec<_>>>().context("a daemon has ended");
     let before = seconds()?;

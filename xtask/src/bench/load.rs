@@ -9,8 +9,8 @@ use clap::Args;
 use comfy_table::{Table, presets};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, resident_bytes};
-use crate::{cpu, run, table};
+use crate::cluster::Cluster;
+use crate::{procfs, run, table};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
@@ -96,7 +96,7 @@ impl Costs {
 
 /// The resident memory of these processes together, in bytes.
 pub(super) fn memory_bytes(pids: &[u32]) -> u64 {
-    pids.iter().copied().filter_map(resident_bytes).sum()
+    pids.iter().copied().filter_map(procfs::resident_bytes).sum()
 }
 
 /// Watches the processes `servers` while `client` runs a child process.
@@ -104,8 +104,10 @@ pub(super) fn watched<T>(
     servers: &[u32],
     client: impl FnOnce() -> anyhow::Result<T>,
 ) -> anyhow::Result<(T, Costs)> {
-    let cpu =
-        || cpu::seconds_of_children() + servers.iter().copied().filter_map(cpu::seconds_of).sum::<f64>();
+    let cpu = || {
+        procfs::cpu_seconds_of_children()
+            + servers.iter().copied().filter_map(procfs::cpu_seconds).sum::<f64>()
+    };
     let (is_done, before) = (AtomicBool::new(false), cpu());
     thread::scope(|scope| {
         let watcher = scope.spawn(|| {

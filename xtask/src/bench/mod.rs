@@ -26,7 +26,7 @@ use clap::{Args, Subcommand};
 
 use crate::cluster::Cluster;
 use crate::run::Profile;
-use crate::{cpu, packages, run, tree};
+use crate::{packages, procfs, run, tree};
 use load::Load;
 
 #[derive(Debug, Args)]
@@ -204,26 +204,24 @@ fn measure(
         gigabytes * 1000.0 / took,
         usage.cpu_seconds / gigabytes,
         (cluster.cpu_seconds() - servers_before) / gigabytes,
-        usage.memory_kib_max / 1024,
+        usage.memory_bytes_max >> 20,
     );
     Ok(())
 }
 
 struct Usage {
     cpu_seconds: f64,
-    memory_kib_max: u64,
+    memory_bytes_max: u64,
 }
 
 /// Samples /proc until the process ends: its CPU time and the peak of its resident memory.
 fn wait_with_usage(mut child: std::process::Child) -> anyhow::Result<Usage> {
     let pid = child.id();
-    let mut usage = Usage { cpu_seconds: 0.0, memory_kib_max: 0 };
+    let mut usage = Usage { cpu_seconds: 0.0, memory_bytes_max: 0 };
     loop {
-        usage.cpu_seconds = cpu::seconds_of(pid).unwrap_or_default().max(usage.cpu_seconds);
-        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-        let peak = peak.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or(0);
-        usage.memory_kib_max = usage.memory_kib_max.max(peak);
+        usage.cpu_seconds = procfs::cpu_seconds(pid).unwrap_or_default().max(usage.cpu_seconds);
+        usage.memory_bytes_max =
+            procfs::resident_bytes_max(pid).unwrap_or_default().max(usage.memory_bytes_max);
         if let Some(status) = child.try_wait()? {
             if !status.success() {
                 bail!("clusterctl failed: {status}");
@@ -248,17 +246,13 @@ fn is_installed(program: &str) -> bool {
 
 /// Describes processor, cores, memory and kernel.
 fn machine() -> String {
-    let of = |path: &str, key: &str| {
-        let text = fs::read_to_string(path).unwrap_or_default();
-        let line = text.lines().find(|line| line.starts_with(key)).unwrap_or_default();
-        line.split(':').nth(1).unwrap_or("?").trim().to_owned()
-    };
+    let of = |file, key| procfs::value(file, key).unwrap_or_else(|| "?".to_owned());
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     format!(
         "{}, {} cores, {} of memory, Linux {}",
-        of("/proc/cpuinfo", "model name"),
+        of("cpuinfo", "model name"),
         std::thread::available_parallelism().map_or(1, usize::from),
-        of("/proc/meminfo", "MemTotal"),
+        of("meminfo", "MemTotal"),
         kernel.trim()
     )
 }

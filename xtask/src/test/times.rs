@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use comfy_table::presets;
 
-use crate::{cpu, table};
+use crate::{procfs, table};
 
 /// The steps so far, in order.
 #[derive(Default)]
@@ -24,9 +24,9 @@ impl Times {
         name: &'static str,
         work: impl FnOnce() -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
-        let (began, cpu_before) = (Instant::now(), cpu::seconds_of_children());
+        let (began, cpu_before) = (Instant::now(), procfs::cpu_seconds_of_children());
         let done = work();
-        self.steps.push((name, began.elapsed(), cpu::seconds_of_children() - cpu_before));
+        self.steps.push((name, began.elapsed(), procfs::cpu_seconds_of_children() - cpu_before));
         done
     }
 }

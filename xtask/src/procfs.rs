@@ -1,0 +1,50 @@
+//! Reads the CPU time, the memory and the I/O of processes from `/proc`, see proc(5).
+
+use std::fs;
+
+/// User and system time of a process so far, in seconds. `None` if the process is not running.
+pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
+    seconds(&pid.to_string(), 14)
+}
+
+/// User and system time, in seconds, of all child processes that have ended, including their own children.
+pub(crate) fn cpu_seconds_of_children() -> f64 {
+    seconds("self", 16).unwrap_or(0.0)
+}
+
+/// The resident memory of a process. `None` if the process is not running.
+pub(crate) fn resident_bytes(pid: u32) -> Option<u64> {
+    Some(number(pid, "status", "VmRSS")? * 1024)
+}
+
+/// The peak of the resident memory of a process. `None` if the process is not running.
+pub(crate) fn resident_bytes_max(pid: u32) -> Option<u64> {
+    Some(number(pid, "status", "VmHWM")? * 1024)
+}
+
+/// The bytes that a process has read from and written to devices. `None` if the process is not running.
+pub(crate) fn io_bytes(pid: u32) -> Option<(u64, u64)> {
+    Some((number(pid, "io", "read_bytes")?, number(pid, "io", "write_bytes")?))
+}
+
+/// The value in the first line `KEY: VALUE` with this key, in a file below `/proc`.
+pub(crate) fn value(file: &str, key: &str) -> Option<String> {
+    let text = fs::read_to_string(format!("/proc/{file}")).ok()?;
+    let (_, value) = text.lines().find_map(|line| line.strip_prefix(key)?.split_once(':'))?;
+    Some(value.trim().to_owned())
+}
+
+/// A value in a file of a process, without its unit.
+fn number(pid: u32, file: &str, key: &str) -> Option<u64> {
+    value(&format!("{pid}/{file}"), key)?.split_whitespace().next()?.parse().ok()
+}
+
+/// The sum of a field of `/proc/PID/stat` and the next one, in ticks of 1/100 s on Linux.
+#[allow(clippy::cast_precision_loss)]
+fn seconds(process: &str, field: usize) -> Option<f64> {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
+    // Field 2, the name of the program, may contain spaces and parentheses. Field 3 follows it.
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(field - 3);
+    let ticks = fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?;
+    Some(ticks as f64 / 100.0)
+}
