@@ -24,22 +24,13 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a new cluster in `dir` and waits until it is ready.
+    /// Starts the cluster in `dir` and waits until it is ready. `shape` has additional arguments of `cadoled dev`, which set
+    /// the shape of a new cluster. An existing cluster is started again.
     ///
     /// # Errors
     ///
     /// When the cluster does not start.
-    pub(crate) fn start(bin: &Path, dir: &Path) -> anyhow::Result<Self> {
-        Self::start_as(bin, dir, &[])
-    }
-
-    /// Starts a cluster with additional arguments of `cadoled dev`, which set the shape of a new cluster. An existing
-    /// cluster is started again.
-    ///
-    /// # Errors
-    ///
-    /// When the cluster does not start.
-    pub(crate) fn start_as(bin: &Path, dir: &Path, shape: &[&str]) -> anyhow::Result<Self> {
+    pub(crate) fn start(bin: &Path, dir: &Path, shape: &[&str]) -> anyhow::Result<Self> {
         Self::start_in(None, bin, dir, shape)
     }
 
@@ -68,19 +59,15 @@ impl Cluster {
             .spawn()
             .context("cannot start cadoled")?;
         let stdout = supervisor.stdout.take().context("cadoled has no output")?;
-        let cluster = Self { bin: bin.to_owned(), dir: dir.to_owned(), supervisor, clients: None };
+        let clients = namespace.map(str::to_owned);
+        let cluster = Self { bin: bin.to_owned(), dir: dir.to_owned(), supervisor, clients };
         let mut lines = BufReader::new(stdout).lines();
         while let Some(line) = lines.next() {
             if line?.starts_with("the cluster is ready") {
                 // The remaining output is meant for users who start the cluster by hand.
                 std::thread::spawn(move || lines.for_each(drop));
                 // Benchmarks delete more than the disks of a development machine could keep.
-                let mut no_grace = command_in(namespace, &bin.join("clusterctl"));
-                no_grace
-                    .arg("--config")
-                    .arg(dir.join("clusterctl.toml"))
-                    .args(["protect", "grace", "0s", "--yes"]);
-                let said = no_grace.output()?;
+                let said = cluster.clusterctl().args(["protect", "grace", "0s", "--yes"]).output()?;
                 anyhow::ensure!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
                 return Ok(cluster);
             }
@@ -93,6 +80,17 @@ impl Cluster {
         let mut command = command_in(self.clients.as_deref(), &self.bin.join("clusterctl"));
         command.arg("--config").arg(self.dir.join("clusterctl.toml"));
         command
+    }
+
+    /// Runs `clusterctl` with `arguments` and `--json`, and returns its output.
+    ///
+    /// # Errors
+    ///
+    /// When the command fails.
+    pub(crate) fn json(&self, arguments: &[&str]) -> anyhow::Result<Value> {
+        let said = run::output(self.clusterctl().args(arguments).arg("--json"))?;
+        serde_json::from_str(&said)
+            .with_context(|| format!("clusterctl {} printed no JSON", arguments.join(" ")))
     }
 
     /// Runs `cadoled dev` with `arguments` on this cluster.
@@ -111,7 +109,7 @@ impl Cluster {
     ///
     /// When one of them does not run.
     pub(crate) fn signal(&self, names: &[String], signal: Signal) -> anyhow::Result<()> {
-        let daemons = BTreeMap::from_iter(self.daemons());
+        let daemons = self.daemons();
         names.iter().try_for_each(|name| {
             let pid = daemons.get(name).and_then(|pid| Pid::from_raw(i32::try_from(*pid).ok()?));
             Ok(kill_process(pid.with_context(|| format!("{name} does not run"))?, signal)?)
@@ -162,12 +160,12 @@ impl Cluster {
 
     /// User and system CPU time of all the cluster's daemons so far.
     pub(crate) fn cpu_seconds(&self) -> f64 {
-        self.daemons().into_iter().filter_map(|(_, pid)| procfs::cpu_seconds(pid)).sum()
+        self.daemons().into_values().filter_map(procfs::cpu_seconds).sum()
     }
 
     /// The processes of all daemons.
     pub(crate) fn pids(&self) -> Vec<u32> {
-        self.daemons().into_iter().map(|(_, pid)| pid).collect()
+        self.daemons().into_values().collect()
     }
 
     /// The bytes that the running storage nodes have read from and written to devices so far.
@@ -177,7 +175,7 @@ impl Cluster {
     }
 
     /// Names and process ids of the running daemons.
-    fn daemons(&self) -> Vec<(String, u32)> {
+    pub(crate) fn daemons(&self) -> BTreeMap<String, u32> {
         let homes = fs::read_dir(&self.dir).into_iter().flatten().flatten();
         let daemon = |home: fs::DirEntry| {
             let text = fs::read_to_string(home.path().join("pid")).ok()?;

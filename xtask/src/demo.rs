@@ -51,7 +51,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let dir = std::path::absolute(".cadole/demo")?;
     tree::clear(&dir)?;
     let (first, second) = stage(arguments, &dir)?;
-    let cluster = Cluster::start(&bin, &dir.join("cluster"))?;
+    let cluster = Cluster::start(&bin, &dir.join("cluster"), &[])?;
     let mut report = Report::default();
     show(&cluster, &first, &second, &mut report)?;
     drop(cluster);

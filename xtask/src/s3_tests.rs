@@ -9,7 +9,6 @@ use std::process::{Command, ExitCode, Stdio};
 
 use anyhow::Context;
 use clap::Args;
-use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::{packages, run};
@@ -52,7 +51,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     packages::ensure_compilers()?;
     let bin = run::build(run::Profile::Dev, &run::CLUSTER)?;
     let dir = tempfile::tempdir()?;
-    let cluster = Cluster::start(&bin, dir.path())?;
+    let cluster = Cluster::start(&bin, dir.path(), &[])?;
     shorten_days(&cluster, dir.path())?;
     // The suite locks objects until the year 2140.
     run::check(cluster.clusterctl().args(["protect", "longest-retention", "200y", "--yes"]))?;
@@ -126,10 +125,7 @@ fn configuration(cluster: &Cluster, dir: &Path) -> anyhow::Result<String> {
     );
     for (user, tenant) in USERS {
         run::check(cluster.clusterctl().args(["tenant", "create", tenant]).stdout(Stdio::null()))?;
-        let made = run::output(
-            cluster.clusterctl().args(["--json", "--tenant", tenant, "s3", "key", "add", "--bypass"]),
-        )?;
-        let key: Value = serde_json::from_str(&made)?;
+        let key = cluster.json(&["--tenant", tenant, "s3", "key", "add", "--bypass"])?;
         let day_s = DAY_MS / 1000;
         let field = |name: &str| key[name].as_str().with_context(|| format!("a key without {name}"));
         writeln!(

@@ -23,7 +23,7 @@ const IDLE: Duration = Duration::from_secs(5);
 pub(super) fn run(load: Load, bin: &Path, dir: &Path) -> anyhow::Result<()> {
     println!("{}; {} in flight, {} s each", machine(), load.concurrency, load.seconds);
     let (cases, home) = (cases(&SIZES), dir.join("cluster"));
-    let cluster = Cluster::start_as(bin, &home, &SHAPE)?;
+    let cluster = Cluster::start(bin, &home, &SHAPE)?;
     print_idle("Cadole", &cluster.pids());
     let measured = cases.iter().map(|(workload, bytes)| load.measure(&cluster, *workload, *bytes));
     let (ours, reports): (Vec<_>, Vec<_>) = measured.collect::<anyhow::Result<_>>()?;

@@ -56,7 +56,7 @@ pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
     ensure!(is_installed("perf"), "this measurement needs perf (Debian: linux-perf), and root");
     println!("{}; 16 in flight; counts of the whole machine for each operation", machine());
     let _probes = Probes::add(bin)?;
-    let cluster = Cluster::start_as(bin, &dir.join("cluster"), &SHAPE)?;
+    let cluster = Cluster::start(bin, &dir.join("cluster"), &SHAPE)?;
     let mut rows = Vec::new();
     for case in cases(&SIZES) {
         let mut row = vec![title(case)];

@@ -57,9 +57,9 @@ pub(super) fn run(arguments: &Arguments, profile: Profile, dir: &Path) -> anyhow
     let home = dir.join("cluster");
     let disks = arguments.disks.to_string();
     let shape = ["--racks", "3", "--nodes-per-rack", "3", "--disks", &disks];
-    drop(Cluster::start_as(&bin, &home, &shape)?);
+    drop(Cluster::start(&bin, &home, &shape)?);
     home::set_metas(&home, "out_after_ms", OUT_AFTER_MS)?;
-    let cluster = Cluster::start_as(&bin, &home, &[])?;
+    let cluster = Cluster::start(&bin, &home, &[])?;
     let target = "files/objects";
     let began = Instant::now();
     run::check(cluster.clusterctl().args(["object", "put", "--recursive"]).arg(&original).arg(target))?;
@@ -140,7 +140,7 @@ fn wait(cluster: &Cluster, killed: Instant, is_reached: impl Fn(&Open) -> bool) 
         // Groups that tolerate fewer failures than the best groups.
         let tolerated = status["redundancy"]["groups_by_disks_tolerated"].as_array();
         let less = tolerated.and_then(|all| all.split_last()).map(|(_, less)| less).unwrap_or_default();
-        open.insert("groups_exposed", less.iter().filter_map(serde_json::Value::as_u64).sum());
+        open.insert("groups_exposed", less.iter().filter_map(Value::as_u64).sum());
         if is_reached(&open) {
             return Ok(killed.elapsed());
         }
@@ -153,10 +153,7 @@ fn wait(cluster: &Cluster, killed: Instant, is_reached: impl Fn(&Open) -> bool) 
 
 /// The used space on the node's disks, as the disks report it.
 fn used_bytes(cluster: &Cluster, node: &str) -> anyhow::Result<u64> {
-    let output =
-        cluster.clusterctl().args(["disk", "ls", "--json"]).output().context("cannot start clusterctl")?;
-    let disks: Value =
-        serde_json::from_slice(&output.stdout).context("clusterctl disk ls --json printed no JSON")?;
+    let disks = cluster.json(&["disk", "ls"])?;
     let number = node.rsplit('-').next().and_then(|number| number.parse::<u64>().ok());
     let disks = disks.as_array().context("disk ls printed no list")?;
     let of_node = disks.iter().filter(|disk| disk["node"].as_u64() == number);

@@ -21,17 +21,16 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 const SCRUBBED_WITHIN: Duration = Duration::from_mins(20);
 
 pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
-    let home = dir.join("cluster");
-    let cluster = start(bin, &home)?;
+    let cluster = start(bin, &dir.join("cluster"))?;
     let began = Instant::now();
     // The scrub of a disk looks for new slots once a minute.
     thread::sleep(Duration::from_mins(1));
-    let scrubbing = measure(&cluster, &home, "during the first scrub")?;
+    let scrubbing = measure(&cluster, "during the first scrub")?;
     while cluster.status()?["not_known"].as_array().is_none_or(|disks| !disks.is_empty()) {
         ensure!(began.elapsed() < SCRUBBED_WITHIN, "the first scrub does not end");
         thread::sleep(LOOK_EVERY);
     }
-    let (scrubbed_s, idle) = (began.elapsed().as_secs(), measure(&cluster, &home, "idle")?);
+    let (scrubbed_s, idle) = (began.elapsed().as_secs(), measure(&cluster, "idle")?);
     let groups = &cluster.status()?["redundancy"]["groups"];
     println!("{}; {groups} groups; the first scrub has ended after {scrubbed_s} s", machine());
     println!("{}", table(&["% of a core", "leader", "follower", "node with 20 disks"], [scrubbing, idle]));
@@ -41,7 +40,7 @@ pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
 /// Starts a cluster with small disks, since 300 disks without a limit reserve a quarter of their file system or more. The
 /// first start only writes the configurations.
 fn start(bin: &Path, home: &Path) -> anyhow::Result<Cluster> {
-    drop(Cluster::start_as(bin, home, &SHAPE)?);
+    drop(Cluster::start(bin, home, &SHAPE)?);
     for daemon in fs::read_dir(home)? {
         let daemon = daemon?.path();
         let stored = ["data", "disk-0"].map(|name| daemon.join(name));
@@ -58,18 +57,16 @@ fn start(bin: &Path, home: &Path) -> anyhow::Result<Cluster> {
         (0..DISKS_OF_NODE).try_for_each(|disk| fs::create_dir(daemon.join(format!("disk-{disk}"))))?;
     }
     home::limit_disks(home, DISK_MIB)?;
-    Cluster::start(bin, home)
+    Cluster::start(bin, home, &[])
 }
 
 /// A row with the shares of a core that the leader, a follower and a node take.
-fn measure(cluster: &Cluster, home: &Path, title: &str) -> anyhow::Result<Vec<String>> {
+fn measure(cluster: &Cluster, title: &str) -> anyhow::Result<Vec<String>> {
     let status = cluster.status()?;
     let leader = status["view_of"].as_u64().context("the cluster has no leader")?;
     let daemons = [format!("meta-{leader}"), format!("meta-{}", leader % 3 + 1), "node-1".to_owned()];
-    let seconds_of = |daemon: &String| {
-        let pid = fs::read_to_string(home.join(daemon).join("pid")).ok()?;
-        procfs::cpu_seconds(pid.split_whitespace().next()?.parse().ok()?)
-    };
+    let pids = cluster.daemons();
+    let seconds_of = |daemon: &String| procfs::cpu_seconds(*pids.get(daemon)?);
     let seconds = || daemons.iter().map(seconds_of).collect::<Option<Vec<_>>>().context("a daemon has ended");
     let before = seconds()?;
     thread::sleep(WINDOW);

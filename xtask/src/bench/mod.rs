@@ -149,7 +149,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
             }
         }
         Command::Object { mebibytes } => {
-            let cluster = Cluster::start(&programs()?, &dir.join("cluster"))?;
+            let cluster = Cluster::start(&programs()?, &dir.join("cluster"), &[])?;
             object(&cluster, &dir, *mebibytes)?;
         }
         Command::Cluster(load) => cluster::run(*load, &programs()?, &dir)?,

@@ -19,7 +19,7 @@ pub(super) fn run(load: Load, bin: &Path, dir: &Path) -> anyhow::Result<()> {
     for packet_bytes in [1500, 9000] {
         let link = Link::new(packet_bytes).context("network namespaces need root and iproute2")?;
         let measure = |tcp: bool| -> anyhow::Result<Vec<Figures>> {
-            drop(Cluster::start_as(bin, &home, &SHAPE)?);
+            drop(Cluster::start(bin, &home, &SHAPE)?);
             home::use_tcp(&home, tcp)?;
             let cluster = Cluster::start_between(bin, &home, &link.servers, &link.clients)?;
             let measured = cases

@@ -37,7 +37,7 @@ pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
     for size in ["64KiB", "4MiB"] {
         for (fault, title) in FAULTS {
             // Each node has two disks, because a put needs five disks outside the rack.
-            let report = measure(&Cluster::start(bin, &home)?, size, fault)?;
+            let report = measure(&Cluster::start(bin, &home, &[])?, size, fault)?;
             fs::remove_dir_all(&home)?;
             let longest =
                 |kind| format!("{:.0}", number(&report["results"][kind]["latency_us"]["max"]) / 1000.0);

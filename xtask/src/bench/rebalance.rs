@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use serde_json::Value;
 
 use super::heal::stage;
 use super::window::Window;
@@ -46,21 +45,17 @@ pub(super) fn run(arguments: &Arguments, profile: Profile, dir: &Path) -> anyhow
     println!("{}", machine());
     let bin = run::build(profile, &run::CLUSTER)?;
     let home = dir.join("cluster");
-    drop(Cluster::start_as(
-        &bin,
-        &home,
-        &["--nodes-per-rack", "1", "--racks", &arguments.nodes.to_string()],
-    )?);
+    drop(Cluster::start(&bin, &home, &["--nodes-per-rack", "1", "--racks", &arguments.nodes.to_string()])?);
     // RS(4,2) stores three bytes for every two bytes of data.
     let share = arguments.mebibytes * 3 / 2 / u64::from(arguments.nodes) / 2;
     home::limit_disks(&home, (share * ROOM).max(1024))?;
-    let cluster = Cluster::start_as(&bin, &home, &[])?;
+    let cluster = Cluster::start(&bin, &home, &[])?;
     for (from, to) in [(&all, "files/objects"), (&some, "files/read"), (&some, "files/written")] {
         run::check(cluster.clusterctl().args(["object", "put", "--recursive"]).arg(from).arg(to))?;
     }
     drop(cluster);
     home::add_node(&bin, &home, arguments.nodes + 1)?;
-    let cluster = Cluster::start_as(&bin, &home, &[])?;
+    let cluster = Cluster::start(&bin, &home, &[])?;
     wait_for_disks(&cluster, arguments.nodes + 1)?;
     let load = Load {
         cluster: &cluster,
@@ -90,7 +85,7 @@ pub(super) fn run(arguments: &Arguments, profile: Profile, dir: &Path) -> anyhow
 /// Prints how much data was moved, and how full the disks are.
 #[allow(clippy::cast_precision_loss)]
 fn tell_result(cluster: &Cluster, bytes: u64, nodes: u32, took: Duration) -> anyhow::Result<()> {
-    let task = json(cluster, &["rebalance", "status"])?;
+    let task = cluster.json(&["rebalance", "status"])?;
     let moved = task["bytes_done"].as_u64().context("the rebalance tells no bytes")?;
     let (seconds, part) = (took.as_secs_f64(), moved as f64 / bytes as f64);
     println!(
@@ -99,7 +94,7 @@ fn tell_result(cluster: &Cluster, bytes: u64, nodes: u32, took: Duration) -> any
         moved as f64 / 1e6 / seconds,
         part * f64::from(nodes + 1)
     );
-    let plan = json(cluster, &["rebalance", "--dry-run"])?;
+    let plan = cluster.json(&["rebalance", "--dry-run"])?;
     let fill = |key: &str| plan["plan"]["before"][key].as_f64().map(|permille| permille / 10.0);
     let fills = [fill("mean_permille"), fill("emptiest_permille"), fill("fullest_permille")];
     let [Some(mean), Some(emptiest), Some(fullest)] = fills else { bail!("the plan tells no fill: {plan}") };
@@ -109,15 +104,10 @@ fn tell_result(cluster: &Cluster, bytes: u64, nodes: u32, took: Duration) -> any
     Ok(())
 }
 
-fn json(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<Value> {
-    let said = run::output(cluster.clusterctl().args(arguments).arg("--json"))?;
-    serde_json::from_str(&said).with_context(|| format!("clusterctl {} printed no JSON", arguments.join(" ")))
-}
-
 fn wait_for_disks(cluster: &Cluster, nodes: u32) -> anyhow::Result<()> {
     let start = Instant::now();
     loop {
-        let disks = json(cluster, &["disk", "ls"])?;
+        let disks = cluster.json(&["disk", "ls"])?;
         let up = disks.as_array().into_iter().flatten().filter(|disk| disk["health"] == "up").count();
         if up == nodes as usize * 2 {
             return Ok(());
