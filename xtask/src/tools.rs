@@ -98,12 +98,9 @@ pub(crate) fn link_ceph(dir: &Path) -> anyhow::Result<()> {
 ///
 /// When a client cannot be installed.
 pub(crate) fn link_s3_clients(bin: &Path) -> anyhow::Result<()> {
-    let programs = installed("s3-clients", |root| {
-        let create = "micromamba create --quiet --yes --channel conda-forge minio-client s5cmd --prefix";
-        run::check(run::words(create).arg(root.join("conda")))
-            .context("mc and s5cmd come from conda-forge: install micromamba, and put it on PATH")
-    })?;
-    link(&programs.join("conda/bin"), &["mc", "s5cmd"], bin)?;
+    let programs = of_conda("s3-clients", "minio-client s5cmd")
+        .context("mc and s5cmd come from conda-forge: install micromamba, and put it on PATH")?;
+    link(&programs, &["mc", "s5cmd"], bin)?;
     let sdk = installed("s3-sdk", |root| {
         let packages = ["client-s3", "lib-storage", "s3-request-presigner"];
         let packages = packages.map(|name| format!("@aws-sdk/{name}@3"));

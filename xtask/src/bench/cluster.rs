@@ -8,9 +8,9 @@ use serde_json::Value;
 
 use super::ceph::{CODED, COPIES, Ceph};
 use super::load::{Load, Workload, cases, compare, memory_bytes, number, table, title};
-use super::{is_installed, machine};
+use super::machine;
 use crate::cluster::Cluster;
-use crate::{run, tools};
+use crate::{packages, run, tools};
 
 pub(super) const SIZES: [u32; 3] = [4 << 10, 64 << 10, 4 << 20];
 /// Cadole replicates objects up to this size, so they are compared with Ceph's pool of three copies, too.
@@ -72,7 +72,7 @@ fn details(case: (Workload, u32), report: &Value) -> Vec<String> {
 
 /// Prints the bandwidth of the disk with direct I/O.
 fn print_disk(load: Load, dir: &Path) -> anyhow::Result<()> {
-    if !is_installed("fio") {
+    if !packages::runs("fio") {
         eprintln!("no comparison with the disk: install fio");
         return Ok(());
     }

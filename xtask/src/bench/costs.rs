@@ -7,9 +7,9 @@ use anyhow::{Context, ensure};
 
 use super::cluster::{SHAPE, SIZES};
 use super::load::{Workload, cases, table, title};
-use super::{is_installed, machine};
+use super::machine;
 use crate::cluster::Cluster;
-use crate::run;
+use crate::{packages, run};
 
 /// The title of each column, and the beginning of the names of its events.
 const COLUMNS: [(&str, &str); 3] = [
@@ -53,7 +53,7 @@ impl Drop for Probes {
 }
 
 pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
-    ensure!(is_installed("perf"), "this measurement needs perf (Debian: linux-perf), and root");
+    ensure!(packages::runs("perf"), "this measurement needs perf (Debian: linux-perf), and root");
     println!("{}; 16 in flight; counts of the whole machine for each operation", machine());
     let _probes = Probes::add(bin)?;
     let cluster = Cluster::start(bin, &dir.join("cluster"), &SHAPE)?;

@@ -26,7 +26,7 @@ use clap::{Args, Subcommand};
 
 use crate::cluster::Cluster;
 use crate::run::Profile;
-use crate::{packages, procfs, run, tree};
+use crate::{packages, procfs, run, sim, tree};
 use load::Load;
 
 #[derive(Debug, Args)]
@@ -239,11 +239,6 @@ fn random_file(path: &Path, bytes: u64) -> anyhow::Result<()> {
     Ok(file.flush()?)
 }
 
-fn is_installed(program: &str) -> bool {
-    std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
-        .any(|folder| folder.join(program).is_file())
-}
-
 /// Describes processor, cores, memory and kernel.
 fn machine() -> String {
     let of = |file, key| procfs::value(file, key).unwrap_or_else(|| "?".to_owned());
@@ -251,7 +246,7 @@ fn machine() -> String {
     format!(
         "{}, {} cores, {} of memory, Linux {}",
         of("cpuinfo", "model name"),
-        std::thread::available_parallelism().map_or(1, usize::from),
+        sim::cores(),
         of("meminfo", "MemTotal"),
         kernel.trim()
     )

@@ -8,7 +8,6 @@ mod figures;
 mod programs;
 
 use std::path::{Path, PathBuf};
-use std::process::Command as Process;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -19,6 +18,7 @@ use serde_json::Value;
 use self::figures::{Figures, Goal};
 use self::programs::{Load, Programs, number};
 use super::machine;
+use crate::packages;
 use crate::run::{self, Profile};
 use crate::sim::stop::Stop;
 
@@ -97,7 +97,7 @@ struct Bench {
 }
 
 pub(crate) fn run(arguments: &Arguments, profile: Profile, below: &Path) -> anyhow::Result<()> {
-    if Process::new("fio").arg("--version").output().is_err() {
+    if !packages::runs("fio") {
         bail!("fio is not installed: sudo apt-get install fio");
     }
     let program = match &arguments.program {

@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use serde_json::Value;
 
 use crate::sim::stop::Stop;
+use crate::tree;
 
 /// The most files that fio reads at the same time.
 const FIO_FILES_MAX: usize = 64;
@@ -50,9 +51,7 @@ impl Programs {
 
     /// Removes all files.
     pub(super) fn empty(&self) -> anyhow::Result<()> {
-        if self.dir.exists() {
-            std::fs::remove_dir_all(&self.dir)?;
-        }
+        tree::clear(&self.dir)?;
         Ok(std::fs::create_dir_all(&self.dir)?)
     }
 
