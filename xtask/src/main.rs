@@ -88,43 +88,41 @@ fn main() -> ExitCode {
     if rocksdb::compiler::is_asked_for() {
         return rocksdb::compiler::run();
     }
-    let done = match Arguments::parse().command {
-        Command::Demo(arguments) => demo::run(&arguments).map(|()| ExitCode::SUCCESS),
-        Command::Dev { vault } => dev(vault).map(|()| ExitCode::SUCCESS),
-        Command::Build { release } => build(release).map(|()| ExitCode::SUCCESS),
+    execute(Arguments::parse().command).unwrap_or_else(|error| {
+        eprintln!("xtask: {error:#}");
+        ExitCode::FAILURE
+    })
+}
+
+fn execute(command: Command) -> anyhow::Result<ExitCode> {
+    match command {
+        Command::Demo(arguments) => demo::run(&arguments)?,
+        Command::Dev { vault } => dev(vault)?,
+        Command::Build { release } => build(release)?,
         Command::Deb { quick } => {
-            deb::build(if quick { run::Profile::Packaged } else { run::Profile::Release })
-                .map(|_| ExitCode::SUCCESS)
+            deb::build(if quick { run::Profile::Packaged } else { run::Profile::Release })?;
         }
-        Command::Check(arguments) => in_workspace(|_| test::check::run(&arguments)),
-        Command::Test(arguments) => in_workspace(|here| test::run(&arguments, here)),
-        Command::Nightly(arguments) => in_workspace(|_| nightly::run(&arguments)),
-        Command::Sim(arguments) => sim::run(&arguments),
+        Command::Check(arguments) => in_workspace(|_| test::check::run(&arguments))?,
+        Command::Test(arguments) => in_workspace(|here| test::run(&arguments, here))?,
+        Command::Nightly(arguments) => in_workspace(|_| nightly::run(&arguments))?,
+        Command::Sim(arguments) => return sim::run(&arguments),
         // The parser would swallow a leading `--`.
-        Command::Chaos { .. } => chaos::run(&std::env::args_os().skip(2).collect::<Vec<_>>()),
-        Command::ChaosPlants => chaos::plants().map(|()| ExitCode::SUCCESS),
-        Command::Mutants(arguments) => mutants::run(&arguments),
-        Command::Messages => {
-            run::cargo(&["run", "--package", "cadole-messages"], &[]).map(|()| ExitCode::SUCCESS)
-        }
-        Command::Bench(arguments) => bench::run(&arguments).map(|()| ExitCode::SUCCESS),
-        Command::S3Tests(arguments) => s3_tests::run(&arguments),
-        Command::Packages => packages::ensure().map(|()| ExitCode::SUCCESS),
-    };
-    match done {
-        Ok(status) => status,
-        Err(error) => {
-            eprintln!("xtask: {error:#}");
-            ExitCode::FAILURE
-        }
+        Command::Chaos { .. } => return chaos::run(&std::env::args_os().skip(2).collect::<Vec<_>>()),
+        Command::ChaosPlants => chaos::plants()?,
+        Command::Mutants(arguments) => return mutants::run(&arguments),
+        Command::Messages => run::cargo(&["run", "--package", "cadole-messages"], &[])?,
+        Command::Bench(arguments) => bench::run(&arguments)?,
+        Command::S3Tests(arguments) => return s3_tests::run(&arguments),
+        Command::Packages => packages::ensure()?,
     }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Runs a command in the root of the workspace. It gets the directory in which it was typed.
-fn in_workspace(command: impl FnOnce(&Path) -> anyhow::Result<()>) -> anyhow::Result<ExitCode> {
+fn in_workspace(command: impl FnOnce(&Path) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let here = std::env::current_dir()?;
     std::env::set_current_dir(run::root()?)?;
-    command(&here).map(|()| ExitCode::SUCCESS)
+    command(&here)
 }
 
 fn build(release: bool) -> anyhow::Result<()> {
