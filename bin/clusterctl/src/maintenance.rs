@@ -10,7 +10,6 @@ use proto::wire::can_stop::Daemons;
 use serde_json::{Value, json};
 
 use crate::output::{health, note, table};
-use crate::protect::parse_period;
 use crate::status::time;
 use crate::{Session, can_stop};
 
@@ -24,7 +23,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         of: Place,
         /// The time after which the maintenance ends by itself, at most 3d.
-        #[arg(long = "for", value_name = "PERIOD", value_parser = parse_period)]
+        #[arg(long = "for", value_name = "PERIOD")]
         lasts: Period,
         /// A note for other operators.
         #[arg(long, default_value = "", hide_default_value = true)]

@@ -19,7 +19,6 @@ use serde_json::json;
 
 use crate::Session;
 use crate::output::{count, note, size};
-use crate::protect::parse_period;
 use crate::question::confirm_period;
 use crate::status::time;
 pub(crate) use drill::tenant_keys;
@@ -65,10 +64,10 @@ pub(crate) struct Backup {
     #[command(flatten)]
     key: KeyFile,
     /// Make a full backup if the last one is this old. 0s always makes one.
-    #[arg(long, value_name = "PERIOD", default_value = "1d", value_parser = parse_period)]
+    #[arg(long, value_name = "PERIOD", default_value = "1d")]
     full_every: Period,
     /// Keep the backups that are needed to restore any state within this period, and remove the others.
-    #[arg(long, value_name = "PERIOD", default_value = "7d", value_parser = parse_period)]
+    #[arg(long, value_name = "PERIOD", default_value = "7d")]
     keep: Period,
     /// Do not ask.
     #[arg(long, short)]

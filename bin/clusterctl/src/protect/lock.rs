@@ -8,7 +8,7 @@ use proto::{BucketName, ErrorCode, Failure, Timestamp, wire};
 use serde_json::{Value, json};
 
 use super::approval;
-use super::{parse_period, parse_time};
+use super::parse_time;
 use crate::Session;
 use crate::object::Path;
 use crate::output::{size, table};
@@ -34,7 +34,7 @@ pub(crate) enum Command {
         #[arg(long, value_name = "TIME", value_parser = parse_time, required_unless_present = "period")]
         until: Option<Timestamp>,
         /// The length of the retention from now, such as 30d.
-        #[arg(long = "for", value_parser = parse_period, conflicts_with = "until")]
+        #[arg(long = "for", conflicts_with = "until")]
         period: Option<Period>,
         /// Also shorten a retention in GOVERNANCE mode, or change its mode.
         #[arg(long)]
@@ -56,13 +56,13 @@ pub(crate) struct BucketSettings {
     #[arg(long, requires = "period", ignore_case = true)]
     mode: Option<Mode>,
     /// The length of the default retention, such as 30d.
-    #[arg(long = "for", value_parser = parse_period, requires = "mode")]
+    #[arg(long = "for", requires = "mode")]
     period: Option<Period>,
     /// Remove the default retention. Stored objects keep theirs.
     #[arg(long, conflicts_with = "mode")]
     no_default: bool,
     /// The longest retention that clients may set, such as 10y; 0s for that of the cluster.
-    #[arg(long, value_name = "PERIOD", value_parser = parse_period)]
+    #[arg(long, value_name = "PERIOD")]
     longest: Option<Period>,
     /// Do not ask.
     #[arg(long, short)]

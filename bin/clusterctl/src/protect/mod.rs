@@ -44,7 +44,6 @@ enum Command {
     /// Set how long deleted objects can be restored. It applies to objects that are deleted already, too.
     Grace {
         /// For example 7d or 1month; m means minutes. With 0s, deletions are final.
-        #[arg(value_parser = parse_period)]
         period: Period,
     },
     /// Choose what happens when deleted versions would fill the disks.
@@ -55,7 +54,6 @@ enum Command {
     /// Set the longest retention of buckets that have none of their own.
     LongestRetention {
         /// For example 400d or 10y.
-        #[arg(value_parser = parse_period)]
         period: Period,
     },
     /// Let the time that was held back count for retentions. Compare the clocks with an independent source first.
@@ -168,10 +166,6 @@ fn show(session: &Session, protection: &wire::ProtectionStatus) {
     });
 }
 
-pub(crate) fn parse_period(text: &str) -> Result<Period, String> {
-    text.parse().map_err(|error: proto::InvalidInput| error.to_string())
-}
-
 /// A time needs its zone: an hour's error would restore the wrong objects.
 pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ").replace(',', ".").to_uppercase();
@@ -206,9 +200,9 @@ mod tests {
         }
         assert!(parse_time("9999-12-31T23:59:59Z").is_ok());
         assert!(parse_time("24-12-26 18:00+01:00").is_err() && parse_time("2026-12-24 18:00").is_err());
-        assert!(parse_period("30").is_err() && parse_period("-1d").is_err());
+        assert!("30".parse::<Period>().is_err() && "-1d".parse::<Period>().is_err());
         for ms in [0, 1, 90_061_001, 400 * 86_400_000] {
-            assert_eq!(parse_period(&Period(ms).to_string()), Ok(Period(ms)));
+            assert_eq!(Period(ms).to_string().parse::<Period>(), Ok(Period(ms)));
         }
     }
 }

@@ -14,7 +14,6 @@ use super::{TaskOptions, say, watch};
 use crate::incident::labelled;
 use crate::output::{count, duration, size};
 use crate::protect::approval::Request;
-use crate::protect::parse_period;
 use crate::question::ask;
 use crate::{Session, prove};
 
@@ -31,7 +30,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "PROFILE")]
     to: ProfileName,
     /// Keep the old shards at least this long. They also stay while a backup needs them. Default: 7d.
-    #[arg(long, value_name = "PERIOD", value_parser = parse_period)]
+    #[arg(long, value_name = "PERIOD")]
     keep_old: Option<Period>,
     /// Accept a profile that tolerates fewer failures. A second operator has to approve that.
     #[arg(long)]

@@ -14,7 +14,7 @@ use proto::{ByteSize, ProfileName, TenantName};
 
 use crate::Session;
 use crate::output::{count, note, size};
-use crate::protect::{approval, parse_period};
+use crate::protect::approval;
 use crate::question::{ask, confirm_period};
 
 const KEEP: Period = Period(30 * DAY_MS);
@@ -24,7 +24,7 @@ pub(crate) struct Arguments {
     /// A configuration with the addresses of the source and the certificate of a reader. Default: the source so far.
     source: Option<PathBuf>,
     /// Keep each recovery point for this time after the next one is complete. Default: 30d.
-    #[arg(long, value_name = "PERIOD", value_parser = parse_period)]
+    #[arg(long, value_name = "PERIOD")]
     keep: Option<Period>,
     /// The erasure-code profile of all copies. Default: the only one.
     #[arg(long)]
