@@ -1,11 +1,13 @@
 //! `clusterctl can-stop`: whether a daemon can be stopped now.
 
+use std::process::ExitCode;
+
 use clap::Subcommand;
 use proto::wire::can_stop::Daemons;
 use proto::{ErrorCode, wire};
 use serde_json::json;
 
-use crate::Session;
+use crate::{EXIT_CANNOT_STOP, Session};
 
 /// The daemons that an operator wants to stop.
 #[derive(Clone, Debug, Subcommand)]
@@ -27,12 +29,12 @@ pub(crate) enum Command {
     },
 }
 
-/// Prints the answer. Returns true if the daemons can stop.
+/// Prints the answer. The exit status is 5 if the daemons cannot stop.
 ///
 /// # Errors
 ///
 /// When there is no such daemon, or no metadata server answers.
-pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<bool> {
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
     let daemons = match command {
         Command::Meta { id } => Daemons::Meta(id),
         Command::Node { id } => Daemons::Node(id),
@@ -40,7 +42,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<b
     };
     let answer = answer(session.admin().await?.can_stop(daemons.clone()).await)?;
     print(session, &daemons, &answer);
-    Ok(answer.yes)
+    Ok(if answer.yes { ExitCode::SUCCESS } else { EXIT_CANNOT_STOP.into() })
 }
 
 pub(crate) fn print(session: &Session, daemons: &Daemons, answer: &wire::CanStopReply) {

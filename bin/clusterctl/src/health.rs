@@ -3,29 +3,22 @@
 //! The command prints *healthy* only if every group was verified within the scrub interval. Otherwise it prints what is
 //! not known.
 
+use std::process::ExitCode;
+
 use monitor::health::{Problem, Subject, not_known, notices};
 use monitor::sites::{common_point_ms, copies, is_behind, vault_name};
 use proto::{Timestamp, printable, wire};
 use serde_json::{Value, json};
 
-use crate::Session;
 use crate::output::{count, duration, table};
-
-/// The result of the check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// There is no known problem.
-    Good,
-    /// There are problems.
-    Problems,
-}
+use crate::{EXIT_NOT_WHOLE, Session};
 
 /// Prints the problems, the notices, and what is not known.
 ///
 /// # Errors
 ///
 /// When no metadata server answers.
-pub(crate) async fn run(session: &Session) -> anyhow::Result<Verdict> {
+pub(crate) async fn run(session: &Session) -> anyhow::Result<ExitCode> {
     let admin = session.admin().await?;
     let status = admin.status().await?;
     let notices = notices(&status, &admin.tenants().await?);
@@ -38,7 +31,7 @@ pub(crate) async fn run(session: &Session) -> anyhow::Result<Verdict> {
         "vaults": vaults_json(&status),
     });
     session.format.print(&json, || text(&status, &problems, &not_known) + &advice(&notices));
-    Ok(if problems.is_empty() { Verdict::Good } else { Verdict::Problems })
+    Ok(if problems.is_empty() { ExitCode::SUCCESS } else { EXIT_NOT_WHOLE.into() })
 }
 
 /// The problems of the cluster and of the caller's certificate, which is named only once.

@@ -1,5 +1,6 @@
 //! `clusterctl maintenance`: planned work on a storage node or a rack.
 
+use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::output::{health, note, table};
 use crate::status::time;
-use crate::{Session, can_stop};
+use crate::{EXIT_CANNOT_STOP, Session, can_stop};
 
 /// The commands.
 #[derive(Clone, Debug, Subcommand)]
@@ -64,12 +65,12 @@ impl Place {
     }
 }
 
-/// Runs a command. Returns false if a maintenance was not started, because its daemons cannot stop.
+/// Runs a command. The exit status is 5 if a maintenance was not started, because its daemons cannot stop.
 ///
 /// # Errors
 ///
 /// When there is no such node or rack, or the cluster refuses.
-pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<bool> {
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Start { of, lasts, reason, force } => {
             return start(session, of.daemons()?, Duration::from_millis(lasts.0), &reason, force).await;
@@ -77,7 +78,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<b
         Command::Ls => list(session, &session.admin().await?.status().await?),
         Command::End(of) => end(session, of.daemons()?).await?,
     }
-    Ok(true)
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn start(
@@ -86,13 +87,13 @@ async fn start(
     lasts: Duration,
     reason: &str,
     force: bool,
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<ExitCode> {
     let admin = session.admin().await?;
     let answer = admin.can_stop(daemons.clone()).await?;
     if !answer.yes && !force {
         can_stop::print(session, &daemons, &answer);
         note("no maintenance was started; --force starts it nevertheless");
-        return Ok(false);
+        return Ok(EXIT_CANNOT_STOP.into());
     }
     admin.start_maintenance(daemons.clone(), lasts, reason, force).await?;
     list(session, &admin.status().await?);
@@ -103,7 +104,7 @@ async fn start(
         note(&format!("{name} cannot stop safely: {}", answer.obstacles.join("; ")));
     }
     can_stop::not_counted(&answer.members_without_rack).iter().for_each(|warning| note(warning));
-    Ok(true)
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn end(session: &Session, daemons: Daemons) -> anyhow::Result<()> {

@@ -1,5 +1,6 @@
 //! `clusterctl status`: the state of the cluster, its problems, and what to do.
 
+use std::process::ExitCode;
 use std::time::Duration;
 
 use monitor::energy::Energy;
@@ -10,21 +11,20 @@ use proto::text::hex;
 use proto::{Timestamp, wire};
 use serde_json::{Value, json};
 
-use crate::Session;
-use crate::health::{Verdict, advice, problems, recovery_points, vaults_json, verdict};
+use crate::health::{advice, problems, recovery_points, vaults_json, verdict};
 use crate::output::{count, duration, size, volumes};
-use crate::task;
+use crate::{EXIT_NOT_WHOLE, Session, task};
 
 /// The interval at which `--wait` checks the cluster.
 const POLL: Duration = Duration::from_millis(500);
 
 /// Prints the state of the cluster. With `wait`, first waits until the storage is whole, or the time is over.
-/// The verdict is then about the storage alone, so that a problem of one tenant does not stop a rolling restart.
+/// The exit status is then about the storage alone, so that a problem of one tenant does not stop a rolling restart.
 ///
 /// # Errors
 ///
 /// When no metadata server answers.
-pub(crate) async fn run(session: &Session, wait: Option<Duration>) -> anyhow::Result<Verdict> {
+pub(crate) async fn run(session: &Session, wait: Option<Duration>) -> anyhow::Result<ExitCode> {
     let cluster = session.connect().await?;
     let admin = cluster.admin();
     let mut left = wait.unwrap_or_default();
@@ -44,7 +44,7 @@ pub(crate) async fn run(session: &Session, wait: Option<Duration>) -> anyhow::Re
     json["notices"] = notices.iter().map(Problem::to_json).collect();
     session.format.print(&json, || to_text(&status, &tasks, &problems) + &advice(&notices));
     let is_good = if wait.is_some() { is_whole(&problems) } else { problems.is_empty() };
-    Ok(if is_good { Verdict::Good } else { Verdict::Problems })
+    Ok(if is_good { ExitCode::SUCCESS } else { EXIT_NOT_WHOLE.into() })
 }
 
 /// Whether the daemons, the disks and the stored shards have no problem.

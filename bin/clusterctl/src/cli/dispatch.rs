@@ -12,37 +12,19 @@ use super::commands::{
     TaskCommand, TenantCommand,
 };
 use super::help;
-use crate::health::Verdict;
 use crate::protect::approval;
 use crate::{
-    EXIT_CANNOT_STOP, EXIT_NOT_WHOLE, Session, backup, bench, can_stop, device, energy, health, import,
-    incident, keys, maintenance, names, node_limits, object, offline, output, plan, portal, profile, protect,
-    prove, public, rate_limit, s3, scrub, status, task, topology, upgrade, usage, vault, whatif,
+    Session, backup, bench, can_stop, device, energy, health, import, incident, keys, maintenance, names,
+    node_limits, object, offline, output, plan, portal, profile, protect, prove, public, rate_limit, s3,
+    scrub, status, task, topology, upgrade, usage, vault, whatif,
 };
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Status { wait } => {
-            let verdict = status::run(session, wait.map(Duration::from_secs)).await?;
-            if verdict == Verdict::Problems {
-                return Ok(ExitCode::from(EXIT_NOT_WHOLE));
-            }
-        }
-        Command::Health => {
-            if health::run(session).await? == Verdict::Problems {
-                return Ok(ExitCode::from(EXIT_NOT_WHOLE));
-            }
-        }
-        Command::CanStop(command) => {
-            if !can_stop::run(session, command).await? {
-                return Ok(ExitCode::from(EXIT_CANNOT_STOP));
-            }
-        }
-        Command::Maintenance(command) => {
-            if !maintenance::run(session, command).await? {
-                return Ok(ExitCode::from(EXIT_CANNOT_STOP));
-            }
-        }
+        Command::Status { wait } => return status::run(session, wait.map(Duration::from_secs)).await,
+        Command::Health => return health::run(session).await,
+        Command::CanStop(command) => return can_stop::run(session, command).await,
+        Command::Maintenance(command) => return maintenance::run(session, command).await,
         Command::Node(command) => node(session, command).await?,
         Command::Disk(command) => disk(session, command).await?,
         Command::Rebalance { command: None, options } => task::rebalance(session, &options).await?,
