@@ -16,9 +16,8 @@ use crate::Session;
 use crate::keys::file::KeyFile;
 use crate::output::{count, table};
 use crate::protect::parse_time;
-use crate::question::ask;
+use crate::question::confirm_plan;
 use crate::status::time;
-use crate::task::say;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -161,8 +160,7 @@ async fn revoke(session: &Session, Revoke { of, since, dry_run, yes }: Revoke) -
         session.format.print(&value, || plan);
         return Ok(());
     }
-    say(session, &plan);
-    ask(session, yes, "revoke them?", "read the plan with --dry-run, then add --yes")?;
+    confirm_plan(session, yes, &plan, "revoke them?")?;
     let removed = cluster.admin().manage_portal(of.as_ref(), Order::RevokeSinceMs(since_ms)).await?;
     value["removed"] = removed_json(removed);
     session.format.print(&value, || {

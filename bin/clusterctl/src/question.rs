@@ -18,7 +18,7 @@ pub(crate) fn ask(session: &Session, yes: bool, question: &str, otherwise: &str)
     if yes {
         return Ok(());
     }
-    if session.format == Format::Json || !io::stdin().is_terminal() {
+    if is_script(session) {
         bail!("this needs a confirmation, but there is no terminal: {otherwise}");
     }
     let mut err = io::stderr();
@@ -29,6 +29,17 @@ pub(crate) fn ask(session: &Session, yes: bool, question: &str, otherwise: &str)
     if matches!(answer.trim(), "y" | "Y" | "yes") { Ok(()) } else { bail!("nothing was changed") }
 }
 
+/// Whether no operator can answer a question.
+pub(crate) fn is_script(session: &Session) -> bool {
+    session.format == Format::Json || !io::stdin().is_terminal()
+}
+
+/// Shows the plan of a command that has `--dry-run`, and [asks](ask).
+pub(crate) fn confirm_plan(session: &Session, yes: bool, plan: &str, question: &str) -> anyhow::Result<()> {
+    session.say(plan);
+    ask(session, yes, question, "read the plan with --dry-run, then add --yes")
+}
+
 /// Like [`ask`], but a script gets only the warning, and continues. Released commands worked in scripts without `--yes`.
 ///
 /// # Errors
@@ -36,12 +47,7 @@ pub(crate) fn ask(session: &Session, yes: bool, question: &str, otherwise: &str)
 /// When the operator does not confirm.
 pub(crate) fn warn(session: &Session, yes: bool, warning: &str) -> anyhow::Result<()> {
     note(warning);
-    ask(
-        session,
-        yes || session.format == Format::Json || !io::stdin().is_terminal(),
-        "continue?",
-        "add --yes",
-    )
+    ask(session, yes || is_script(session), "continue?", "add --yes")
 }
 
 /// Spells out a period that protects data, and [warns](warn) if it is shorter than `before` or than a day. Returns the period.

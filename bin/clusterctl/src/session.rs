@@ -76,6 +76,13 @@ impl Session {
         Ok(problems(status).into_iter().chain(own).collect())
     }
 
+    /// Prints lines for the operator besides the result. With `--json`, it prints nothing.
+    pub(crate) fn say(&self, text: &str) {
+        if self.format == Format::Text {
+            text.lines().for_each(output::note);
+        }
+    }
+
     /// The flags that a suggested command needs at its end, to reach the same cluster and tenant.
     pub(crate) fn flags(&self) -> String {
         let tenant = self.tenant.iter().map(|name| format!(" --tenant {name}"));

@@ -11,9 +11,8 @@ use crate::output::{size, table};
 use crate::progress::spinner;
 use crate::protect::approval::Request;
 use crate::protect::parse_time;
-use crate::question::ask;
+use crate::question::confirm_plan;
 use crate::status::time;
-use crate::task::say;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -53,8 +52,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
             format!("tenant {name} is frozen, so nothing is purged before `clusterctl tenant thaw {name}`");
         bail!(Failure::new(ErrorCode::Locked, text));
     }
-    say(session, &text);
-    ask(session, arguments.yes, "destroy them for good?", "read the plan with --dry-run, then add --yes")?;
+    confirm_plan(session, arguments.yes, &text, "destroy them for good?")?;
     let change = Change::PurgeDeleted(wire::PurgeDeleted { tenant: name.to_string(), until_ms });
     let request = Request::sign(session, &admin, change, true).await?;
     value["request"] = request.to_json();

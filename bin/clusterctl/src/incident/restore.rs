@@ -18,8 +18,8 @@ use crate::output::{SEE_RECOVERY, count, size};
 use crate::progress::spinner;
 use crate::protect::approval::{self, Request};
 use crate::protect::parse_time;
-use crate::question::ask;
-use crate::task::{self, say, watch};
+use crate::question::confirm_plan;
+use crate::task::{self, watch};
 
 /// The latest changes of the alarm's actor before the time of the restore that the plan names.
 const EARLIER_MAX: usize = 5;
@@ -153,7 +153,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         is_key: arguments.key.is_some(),
     };
     if let Some(task) = running(&admin, &restore).await? {
-        say(session, &format!("task {} runs already", task.id));
+        session.say(&format!("task {} runs already", task.id));
         return follow(session, &admin, task, Value::Null, !arguments.no_wait && !arguments.dry_run).await;
     }
     let plan = Plan::read(&admin, &restore, usize::MAX).await?;
@@ -164,13 +164,11 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         session.format.print(&json!({ "plan": value }), || text);
         return Ok(());
     }
-    say(session, &text);
-    ask(session, arguments.yes, "continue?", "read the plan with --dry-run, then add --yes")?;
+    confirm_plan(session, arguments.yes, &text, "continue?")?;
     let change = Change::Restore(restore.clone());
     match approval::check(session, &admin, &change).await {
         Err(error) if error.code() == Some(ErrorCode::ApprovalNeeded) => {
-            say(
-                session,
+            session.say(
                 "undoing locks takes two operators; with --keep-locks, one operator can restore the rest now",
             );
             let request = match Request::pending(&admin, &change).await? {
@@ -185,7 +183,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         checked => checked?,
     }
     let task = admin.begin_restore(&restore, &plan.counts).await?;
-    say(session, &format!("task {} begins; it continues if this command is interrupted", task.id));
+    session.say(&format!("task {} begins; it continues if this command is interrupted", task.id));
     follow(session, &admin, task, value, !arguments.no_wait).await
 }
 

@@ -20,9 +20,8 @@ use super::{RETIRED_KEPT_DAYS, RETIRED_KEPT_MS, names};
 use crate::incident::{labelled, quantity_text};
 use crate::output::note;
 use crate::protect::approval::Request;
-use crate::question::ask;
+use crate::question::confirm_plan;
 use crate::status::time;
-use crate::task::say;
 use crate::{Session, progress};
 
 #[derive(Debug, clap::Args)]
@@ -206,8 +205,7 @@ async fn request(
     if arguments.dry_run {
         return show_plan(session, cluster, plan).await;
     }
-    say(session, &plan.text());
-    ask(session, arguments.pace.yes, "erase the keys?", "read the plan with --dry-run, then add --yes")?;
+    confirm_plan(session, arguments.pace.yes, &plan.text(), "erase the keys?")?;
     let (request, mut value) =
         (Request::sign_once(session, &admin, change).await?, plan.to_json("requested"));
     value["request"] = request.to_json();

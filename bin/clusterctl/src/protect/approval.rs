@@ -1,7 +1,6 @@
 //! Changes that may need two operators, and `clusterctl approve`. Every command that makes such a change calls [`submit`].
 
 use std::fmt;
-use std::io::{IsTerminal, stdin};
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -14,8 +13,8 @@ use proto::{ErrorCode, MetaId, Timestamp};
 use serde_json::{Value, json};
 
 use crate::Session;
-use crate::output::{Format, note, table};
-use crate::question::ask;
+use crate::output::{note, table};
+use crate::question::{ask, is_script};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -68,24 +67,20 @@ impl Request {
                 )?;
             }
             Some(Action::BeginTask(begin)) => {
-                // The deletion has begun, so a failure of this query must not fail the command.
-                let tasks = admin.tasks().await.map(|listed| listed.tasks).unwrap_or_default().into_iter();
-                let same = tasks.filter(|task| {
+                let is_same = |task: &Task| {
                     (task.kind, &task.tenant, &task.bucket) == (begin.kind, &begin.tenant, &begin.bucket)
-                });
-                request.task = same.max_by_key(|task| task.id);
+                };
+                request.task = newest_task(admin, is_same).await;
             }
             Some(Action::BeginRestore(begin)) => {
-                let tasks = admin.tasks().await.map(|listed| listed.tasks).unwrap_or_default().into_iter();
-                request.task = tasks.filter(|task| task.restore == begin.restore).max_by_key(|task| task.id);
+                request.task = newest_task(admin, |task| task.restore == begin.restore).await;
             }
             _ => {}
         }
         if let Change::Recode(order) = &request.change
             && request.signed.is_done()
         {
-            let tasks = admin.tasks().await.map(|listed| listed.tasks).unwrap_or_default().into_iter();
-            request.task = tasks.filter(|task| task.recode() == Some(order)).max_by_key(|task| task.id);
+            request.task = newest_task(admin, |task| task.recode() == Some(order)).await;
         }
         if let Change::EraseTenant(erase) = &request.change
             && request.signed.is_done()
@@ -108,12 +103,7 @@ impl Request {
         yes: bool,
     ) -> anyhow::Result<Self> {
         note(&format!("you sign: {change}"));
-        ask(
-            session,
-            yes || session.format == Format::Json || !stdin().is_terminal(),
-            "sign it?",
-            "add --yes",
-        )?;
+        ask(session, yes || is_script(session), "sign it?", "add --yes")?;
         Self::complete(session, admin, admin.request_change(change).await?).await
     }
 
@@ -185,6 +175,11 @@ impl Request {
         session.format.print(&self.to_json(), || self.to_text());
         self.outcome()
     }
+}
+
+/// Finds the task that a request has begun. The work goes on, so a failure of this query must not fail the command.
+async fn newest_task(admin: &Admin<Host>, is_meant: impl Fn(&Task) -> bool) -> Option<Task> {
+    admin.tasks().await.ok()?.tasks.into_iter().filter(is_meant).max_by_key(|task| task.id)
 }
 
 /// A change that was submitted.

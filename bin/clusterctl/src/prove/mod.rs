@@ -17,7 +17,7 @@ use serde_json::json;
 
 use crate::new_file::{Finished, NewFile, parent};
 use crate::resume::ProgressFile;
-use crate::task::{Rate, say};
+use crate::task::Rate;
 use crate::{EXIT_NOT_WHOLE, EXIT_UNREADABLE, Session, output, progress};
 
 /// The stripes that a proof usually reads.
@@ -97,13 +97,10 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
     let checkpoint = file.load_or(Saved { passed: None })?.passed;
     if let Some(passed) = &checkpoint {
         let began = Timestamp::from_millis(passed.began_ms);
-        say(
-            session,
-            &format!(
-                "continuing the proof of {began}, after {}",
-                output::count(passed.counts.extents, "extent")
-            ),
-        );
+        session.say(&format!(
+            "continuing the proof of {began}, after {}",
+            output::count(passed.counts.extents, "extent")
+        ));
     }
     let bytes_per_s = limit.map_or(0, |limit| limit.0);
     let options = Options {
@@ -184,7 +181,7 @@ async fn make(
             }
         };
         if bar.is_hidden() && last_line.get().elapsed() >= LINE_PAUSE {
-            say(session, &line);
+            session.say(&line);
             last_line.set(Instant::now());
         }
     };

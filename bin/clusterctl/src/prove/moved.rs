@@ -9,7 +9,7 @@ use proof::Options;
 use proto::wire;
 use serde_json::{Value, json};
 
-use crate::task::{TaskOptions, say};
+use crate::task::TaskOptions;
 use crate::{Session, output};
 
 /// The number of stripes that are read.
@@ -81,7 +81,7 @@ impl MoveProof {
         is_new: bool,
         json: &mut Value,
     ) -> String {
-        say(session, "the slots have moved; checking their groups, which is safe to interrupt");
+        session.say("the slots have moved; checking their groups, which is safe to interrupt");
         let has_moved =
             |group: &&wire::Group| group.epoch > *self.epochs.get(&group.id).filter(|_| is_new).unwrap_or(&1);
         let made = async {

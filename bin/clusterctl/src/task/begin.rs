@@ -10,10 +10,10 @@ use wire::{Duty, TaskKind};
 use super::watch::watch;
 use super::{Deletion, Job, TaskOptions, to_json, unit};
 use crate::Session;
-use crate::output::{Format, count, duration, note, size};
+use crate::output::{count, duration, size};
 use crate::protect::approval;
 use crate::prove::moved::{MoveOptions, MoveProof};
-use crate::question::ask;
+use crate::question::confirm_plan;
 
 /// Drains the disks of a node.
 ///
@@ -201,7 +201,7 @@ pub(super) async fn begin_or_find(
             session.format.print(&json!({ "task": to_json(&task, None) }), || runs_already(&task));
             return Ok(None);
         }
-        say(session, &runs_already(&task));
+        session.say(&runs_already(&task));
         return Ok(Some((None, task)));
     }
     let plan = asked.plan.unwrap_or_default();
@@ -224,8 +224,7 @@ pub(super) async fn begin_or_find(
         session.format.print(&json!({ "plan": plan_json(&plan) }), || "it is drained already".to_owned());
         return Ok(None);
     }
-    say(session, &plan_text(kind, &plan));
-    ask(session, options.yes, "continue?", "read the plan with --dry-run, then add --yes")?;
+    confirm_plan(session, options.yes, &plan_text(kind, &plan), "continue?")?;
     let begun = match begin.deletion() {
         Some(change) => {
             let Some(task) = approval::request(session, change, options.yes).await? else { return Ok(None) };
@@ -237,7 +236,7 @@ pub(super) async fn begin_or_find(
     };
     let task =
         begun.task.ok_or_else(|| anyhow::anyhow!("the cluster began no task: see `clusterctl task ls`"))?;
-    say(session, &format!("task {} ({}) begins", task.id, Job::of(&task)));
+    session.say(&format!("task {} ({}) begins", task.id, Job::of(&task)));
     Ok(Some((begun.plan.or(Some(plan)), task)))
 }
 
@@ -269,13 +268,6 @@ async fn follow_limit(
 
 fn runs_already(task: &wire::Task) -> String {
     format!("task {} ({}) is under way already", task.id, Job::of(task))
-}
-
-/// Prints a line for the operator besides the result.
-pub(crate) fn say(session: &Session, text: &str) {
-    if session.format == Format::Text {
-        text.lines().for_each(note);
-    }
 }
 
 /// Describes the plan as text.

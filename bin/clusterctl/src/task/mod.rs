@@ -14,7 +14,7 @@ mod watch;
 use proto::{ByteSize, DiskId, InvalidInput, NodeId, wire};
 use serde_json::{Value, json};
 
-pub(crate) use begin::{delete, drain_disk, drain_node, fail_disk, rebalance, say, scrub};
+pub(crate) use begin::{delete, drain_disk, drain_node, fail_disk, rebalance, scrub};
 pub(crate) use list::{list, rebalance_status, scrubs, set, set_limit, set_rebalance, show};
 pub(crate) use replace::replace;
 pub(crate) use watch::watch;

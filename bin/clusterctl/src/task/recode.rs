@@ -10,7 +10,7 @@ use proto::wire::change_request::Change;
 use proto::{BucketName, ProfileName, wire};
 use serde_json::{Value, json};
 
-use super::{TaskOptions, say, watch};
+use super::{TaskOptions, watch};
 use crate::incident::labelled;
 use crate::output::{count, duration, size};
 use crate::protect::approval::Request;
@@ -99,7 +99,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
             session.format.print(&result, || plan_text(&order, &plan));
             return Ok(ExitCode::SUCCESS);
         }
-        say(session, &plan_text(&order, &plan));
+        session.say(&plan_text(&order, &plan));
         ensure!(
             order.may_weaken || !plan.is_weaker,
             "{} is the weaker profile: choose another one, or add --allow-weaker",

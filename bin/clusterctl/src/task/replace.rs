@@ -13,7 +13,7 @@ use proto::{DiskId, NodeId, wire};
 use serde_json::json;
 use wire::{Duty, TaskKind};
 
-use super::begin::{begin_or_find, say};
+use super::begin::begin_or_find;
 use super::to_json;
 use super::watch::watch;
 use crate::output::{count, health};
@@ -42,12 +42,12 @@ pub(crate) async fn replace(
     let (proof, options) = (options.prepare(&admin).await?, &options.task);
     let (mut task, mut is_new) = (None, false);
     if old.duty() != Duty::Retired {
-        say(session, &steps(&old, new.is_some()));
+        session.say(&steps(&old, new.is_some()));
         if let Some(label) = device::label(of_old) {
             let light = of_old
                 .bay()
                 .map_or(String::new(), |_| format!("; to light its bay: clusterctl disk locate {disk}"));
-            say(session, &format!("the old disk has {label}{light}"));
+            session.say(&format!("the old disk has {label}{light}"));
         }
         let to_disk = new.map_or(0, |new| new.0);
         let kind = TaskKind::ReplaceDisk.into();
@@ -76,7 +76,7 @@ pub(crate) async fn replace(
         session.format.print(&json!({ "task": null }), || state);
         return Ok(());
     }
-    say(session, &state);
+    session.say(&state);
     let new = wait_for_new(session, &admin, &old, new).await?;
     wait_for_redundancy(session, &admin).await?;
     let mut json =
@@ -142,7 +142,7 @@ async fn wait_for_new(
     loop {
         let map = admin.map().await?;
         if let Some(new) = successor(&map, old, new) {
-            say(session, &format!("the new disk {} ({} of node {}) serves", new.id, new.name, new.node));
+            session.say(&format!("the new disk {} ({} of node {}) serves", new.id, new.name, new.node));
             return Ok(new.clone());
         }
         if let Some(new) = new
@@ -151,12 +151,12 @@ async fn wait_for_new(
             bail!("disk {new} is not in service: specify a different one with --new");
         }
         if !std::mem::replace(&mut is_announced, true) {
-            say(session, "waiting for the new disk; you can interrupt this command and run it again");
+            session.say("waiting for the new disk; you can interrupt this command and run it again");
         }
         if new.is_none()
             && let Some(bay) = state_of_bay(admin, &map, old).await.filter(|bay| told.as_ref() != Some(bay))
         {
-            say(session, &format!("{} of node {}: {bay}", old.name, old.node));
+            session.say(&format!("{} of node {}: {bay}", old.name, old.node));
             told = Some(bay);
         }
         tokio::time::sleep(POLL).await;
@@ -184,13 +184,10 @@ async fn wait_for_redundancy(session: &Session, admin: &Admin<Host>) -> anyhow::
         if printed != Some(left) {
             let (rebuilding, missing) = left;
             let slots = count(rebuilding, "slot");
-            say(
-                session,
-                &format!(
-                    "waiting: {slots} being rebuilt, shards missing in {}",
-                    count(missing, "extent slot")
-                ),
-            );
+            session.say(&format!(
+                "waiting: {slots} being rebuilt, shards missing in {}",
+                count(missing, "extent slot")
+            ));
             printed = Some(left);
         }
         tokio::time::sleep(POLL).await;
