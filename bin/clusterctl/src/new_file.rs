@@ -66,6 +66,13 @@ impl NewFile {
     }
 }
 
+/// Writes a whole file, unless its name is taken.
+pub(crate) fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<Finished> {
+    let mut file = NewFile::create(parent(path))?;
+    file.write(bytes)?;
+    file.finish(path)
+}
+
 /// Writes a file, in place of an earlier one. A crash leaves the old content or the new one.
 pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
     let written = part::create(parent(path), mode).and_then(|(mut file, part)| {

@@ -41,8 +41,7 @@ impl Input {
     /// When the file cannot be opened, or is a directory.
     pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
         if path.as_os_str() == "-" {
-            let attributes = Attributes::default();
-            return Ok(Self { reader: Box::new(io::stdin()), file: None, size: None, attributes });
+            return Ok(Self::of_reader(io::stdin()));
         }
         let cannot = || format!("cannot open {}", path.display());
         let file = File::open(path).with_context(cannot)?;
@@ -51,8 +50,7 @@ impl Input {
             bail!("{} is a directory: use --recursive", path.display());
         }
         if !metadata.is_file() {
-            let attributes = Attributes::default();
-            return Ok(Self { reader: Box::new(file), file: None, size: None, attributes });
+            return Ok(Self::of_reader(file));
         }
         let stamp = Stamp::of(&metadata)?;
         // Of a growing file, only the bytes that existed at the start are read. Files of /proc report no size, but have an end.
@@ -65,7 +63,7 @@ impl Input {
         })
     }
 
-    #[cfg(test)]
+    /// An input that is not a regular file, such as a pipe.
     fn of_reader(reader: impl Read + Send + 'static) -> Self {
         Self { reader: Box::new(reader), file: None, size: None, attributes: Attributes::default() }
     }

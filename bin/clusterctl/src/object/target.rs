@@ -11,6 +11,7 @@ use bytes::Bytes;
 use proto::ObjectKey;
 
 use super::attributes::Attributes;
+use crate::new_file::parent;
 use crate::part::{self, Part};
 
 /// A file that gets its name only when it is complete. An existing pipe or device, such as `/dev/null`, is written to directly.
@@ -39,8 +40,7 @@ impl FileTarget {
             let file = file.with_context(|| format!("cannot write {}", path.display()))?;
             return Ok(Self { file: Arc::new(file), part: None, path, attributes: Attributes::default() });
         }
-        let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
-        let directory = directory.unwrap_or(Path::new("."));
+        let directory = parent(&path);
         fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
         let made = part::create(directory, attributes.permissions());
         let (file, part) = made.with_context(|| format!("cannot write {}", path.display()))?;

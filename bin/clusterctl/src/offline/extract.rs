@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use anyhow::bail;
 use proto::{ObjectHint, ShardName, printable};
 use serde_json::{Value, json};
-use store::{ShardRead, ShardStat, StoreError};
+use store::{ShardStat, StoreError};
 
 use super::disks::{OfflineDisk, open};
 use super::{PRIORITY, parse_shard};
 use crate::Session;
-use crate::new_file::{Finished, NewFile, parent};
+use crate::new_file::{self, Finished};
 use crate::output::{count, size};
 use crate::progress::bar;
 
@@ -53,7 +53,7 @@ async fn extract_one(
     to: &Path,
 ) -> anyhow::Result<bool> {
     let read = disk.store.read(name, 0, 0, PRIORITY).await?;
-    if write(&read, to)? == Finished::Exists {
+    if new_file::write(to, &read.bytes)? == Finished::Exists {
         bail!("{} exists: specify a different file", to.display());
     }
     let hint = ObjectHint::decode(read.hint).ok();
@@ -78,7 +78,7 @@ async fn extract_all(session: &Session, disk: &OfflineDisk, to: &Path) -> anyhow
             for stat in page {
                 bar.inc(u64::from(stat.shard_bytes));
                 match disk.store.read(stat.name, 0, 0, PRIORITY).await {
-                    Ok(read) => match write(&read, &to.join(file_name(&stat.name)))? {
+                    Ok(read) => match new_file::write(&to.join(file_name(&stat.name)), &read.bytes)? {
                         Finished::Done => (copied, bytes) = (copied + 1, bytes + u64::from(read.shard_bytes)),
                         Finished::Exists => existed += 1,
                     },
@@ -104,12 +104,6 @@ async fn extract_all(session: &Session, disk: &OfflineDisk, to: &Path) -> anyhow
         [total].into_iter().chain(there).chain(bad).collect::<Vec<_>>().join("\n")
     });
     Ok(damaged.is_empty())
-}
-
-fn write(read: &ShardRead, path: &Path) -> anyhow::Result<Finished> {
-    let mut file = NewFile::create(parent(path))?;
-    file.write(&read.bytes)?;
-    file.finish(path)
 }
 
 /// The file name of a shard with `--all`: the name of the shard without slashes.

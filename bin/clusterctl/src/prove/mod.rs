@@ -15,7 +15,7 @@ use proto::{Identity, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::new_file::{Finished, NewFile, parent};
+use crate::new_file::{self, Finished, NewFile, parent};
 use crate::resume::ProgressFile;
 use crate::task::Rate;
 use crate::{EXIT_NOT_WHOLE, EXIT_UNREADABLE, Session, output, progress};
@@ -208,9 +208,8 @@ pub(crate) fn check_new(path: &Path) -> anyhow::Result<()> {
 /// Writes the report, if a file is wanted. A failure is printed and returns false, so that the result is still shown.
 fn save(signed: &SignedReport, path: Option<&Path>) -> bool {
     let write = |path: &Path| {
-        let mut file = NewFile::create(parent(path))?;
-        file.write((serde_json::to_string_pretty(signed)? + "\n").as_bytes())?;
-        ensure!(file.finish(path)? == Finished::Done, "{} exists", path.display());
+        let text = serde_json::to_string_pretty(signed)? + "\n";
+        ensure!(new_file::write(path, text.as_bytes())? == Finished::Done, "{} exists", path.display());
         Ok(())
     };
     path.is_none_or(|path| {
