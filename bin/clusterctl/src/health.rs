@@ -10,7 +10,7 @@ use monitor::sites::{common_point_ms, copies, is_behind, vault_name};
 use proto::{Timestamp, printable, wire};
 use serde_json::{Value, json};
 
-use crate::output::{count, duration, table};
+use crate::output::{count, duration, table, view};
 use crate::{EXIT_NOT_WHOLE, Session};
 
 /// Prints the problems, the notices, and what is not known.
@@ -46,11 +46,9 @@ pub(crate) fn problems(session: &Session, status: &wire::GetStatusReply) -> anyh
 }
 
 fn text(status: &wire::GetStatusReply, problems: &[Problem], not_known: &[String]) -> String {
-    let mut lines =
-        vec![format!("as metadata server {} sees it, the leader of term {}", status.leader_id, status.term)];
-    lines.push(verdict(problems, not_known));
+    let mut lines = vec![verdict(problems, not_known)];
     lines.extend(recovery_points(status));
-    lines.join("\n")
+    view(status, &lines.join("\n"))
 }
 
 /// Describes the problems, or says that there is none, and lists what is not known.

@@ -5,7 +5,7 @@ use proto::{BucketName, ErrorCode, ProfileName, TenantName, check_address, wire}
 use serde_json::{Value, json};
 
 use crate::incident::exact_time;
-use crate::output::{note, size, table};
+use crate::output::{note, size, table, view};
 use crate::protect::approval;
 use crate::status::time;
 use crate::task::{self, Deletion};
@@ -297,10 +297,7 @@ pub(crate) async fn list_members(session: &Session) -> anyhow::Result<()> {
             &[0, 3],
             members.iter().map(row).collect(),
         );
-        format!(
-            "as metadata server {} sees it, the leader of term {}\n{table}",
-            status.leader_id, status.term
-        )
+        view(&status, &table)
     });
     Ok(())
 }

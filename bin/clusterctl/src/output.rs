@@ -123,6 +123,17 @@ impl PagedTable {
     }
 }
 
+/// Begins a text with the leader whose view it shows.
+pub(crate) fn view(status: &wire::GetStatusReply, text: &str) -> String {
+    format!("as metadata server {} sees it, the leader of term {}\n{text}", status.leader_id, status.term)
+}
+
+/// The failures that data tolerates: `2 disks, 1 node or 1 rack`.
+pub(crate) fn tolerance(disks: u32, nodes: u32, racks: u32) -> String {
+    let disks = count(disks.into(), "disk");
+    format!("{disks}, {} or {}", count(nodes.into(), "node"), count(racks.into(), "rack"))
+}
+
 /// The name of a disk's duty, in text and in JSON.
 pub(crate) fn duty(duty: i32) -> &'static str {
     match wire::Duty::try_from(duty) {

@@ -5,7 +5,7 @@ use proto::{ShardName, wire};
 use serde_json::{Value, json};
 use wire::DiskTrouble;
 
-use crate::output::{duty, health, size, table, volumes};
+use crate::output::{duty, health, size, table, view, volumes};
 use crate::status::time;
 use crate::{Session, device};
 
@@ -49,7 +49,7 @@ pub(crate) async fn nodes(session: &Session) -> anyhow::Result<()> {
             ]
         };
         let header = ["node", "site", "rack", "address", "health", "disks", "heard"];
-        view(&status, table(&header, &[0, 5], nodes.iter().map(row).collect()))
+        view(&status, &table(&header, &[0, 5], nodes.iter().map(row).collect()))
     });
     Ok(())
 }
@@ -98,7 +98,7 @@ pub(crate) async fn disks(session: &Session) -> anyhow::Result<()> {
             row
         };
         let header = "disk,node,name,health,duty,slots,shards,used,capacity,fill,damaged,read since,engine,device,model,serial,bay";
-        view(&status, table(&Vec::from_iter(header.split(',')), &[0, 1, 5, 6, 7, 8, 9, 10], disks().map(row).collect()))
+        view(&status, &table(&Vec::from_iter(header.split(',')), &[0, 1, 5, 6, 7, 8, 9, 10], disks().map(row).collect()))
     });
     Ok(())
 }
@@ -214,10 +214,6 @@ pub(crate) async fn groups(session: &Session, only_problems: bool) -> anyhow::Re
 fn aside_json(aside: &wire::SetAside) -> Value {
     let shard = aside.shard.clone().and_then(|shard| ShardName::try_from(shard).ok());
     json!({ "shard": shard.map(|shard| shard.to_string()), "object": aside.object, "reason": aside.reason })
-}
-
-fn view(status: &wire::GetStatusReply, table: String) -> String {
-    format!("as metadata server {} sees it, the leader of term {}\n{table}", status.leader_id, status.term)
 }
 
 #[allow(clippy::cast_precision_loss)]

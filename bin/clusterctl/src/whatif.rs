@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::Session;
 use crate::can_stop::{not_counted, servers};
-use crate::output::{count, duration, size};
+use crate::output::{count, duration, size, tolerance};
 use crate::task::Rate;
 
 /// The question.
@@ -193,11 +193,8 @@ impl Outlook {
                 ("degraded", amount(answer.degraded)),
                 ("below policy", amount(answer.below_policy)),
             ]);
-            lines.extend(answer.tolerance.map(|left| {
-                let [disks, nodes, racks] =
-                    [(left.disks, "disk"), (left.nodes, "node"), (left.racks, "rack")]
-                        .map(|(n, noun)| count(n.into(), noun));
-                ("tolerates", format!("{disks}, {nodes} or {racks} more, until the repair"))
+            lines.extend(answer.tolerance.map(|wire::Tolerance { disks, nodes, racks }| {
+                ("tolerates", format!("{} more, until the repair", tolerance(disks, nodes, racks)))
             }));
             lines.extend(self.metadata().map(|line| ("metadata", line)));
             lines.push((

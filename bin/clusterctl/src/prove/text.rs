@@ -3,7 +3,7 @@
 use proof::{Confidence, Fault, Finding, Owner, OwnerKind, Report, ShardFault, Tolerated, Verdict};
 use proto::{Timestamp, printable};
 
-use crate::output::{count, size};
+use crate::output::{count, size, tolerance};
 
 /// The findings, and then the summary.
 pub(super) fn of(report: &Report) -> String {
@@ -34,9 +34,7 @@ pub(super) fn of(report: &Report) -> String {
     if let Some(Tolerated { disks, nodes, racks }) =
         report.tolerates.filter(|_| counts.extents_unreadable == 0)
     {
-        let [disks, nodes, racks] = [(disks, "disk"), (nodes, "node"), (racks, "rack")]
-            .map(|(number, noun)| count(number.into(), noun));
-        lines.push(("tolerates", format!("the loss of {disks}, {nodes} or {racks}")));
+        lines.push(("tolerates", format!("the loss of {}", tolerance(disks, nodes, racks))));
     }
     if let Some(done) = &report.recoding {
         let (extents, ended) = (count(done.extents, "extent"), Timestamp::from_millis(done.ended_ms));

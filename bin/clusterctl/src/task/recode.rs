@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{TaskOptions, watch};
 use crate::incident::labelled;
-use crate::output::{count, duration, size};
+use crate::output::{count, duration, size, tolerance};
 use crate::protect::approval::Request;
 use crate::question::ask;
 use crate::{Session, prove};
@@ -174,12 +174,7 @@ fn plan_json(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> Value {
 fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {
     let [before, after] = [plan.tolerance_before, plan.tolerance_after].map(|it| {
         let wire::Tolerance { disks, nodes, racks } = it.unwrap_or_default();
-        format!(
-            "{}, {} or {}",
-            count(disks.into(), "disk"),
-            count(nodes.into(), "node"),
-            count(racks.into(), "rack")
-        )
+        tolerance(disks, nodes, racks)
     });
     let [stored_before, stored_after] = [plan.stored_before_bytes, plan.stored_after_bytes].map(size);
     let room = if plan.bytes <= plan.room_bytes {
