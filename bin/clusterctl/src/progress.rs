@@ -1,4 +1,6 @@
 //! Progress bars on the terminal. Without a terminal nothing is shown.
+//!
+//! A bar is also cleared when its last clone is dropped, so a function may return an error before it finishes its bar.
 
 use std::time::Duration;
 

@@ -25,8 +25,7 @@ const POLL: Duration = Duration::from_millis(500);
 ///
 /// When no metadata server answers.
 pub(crate) async fn run(session: &Session, wait: Option<Duration>) -> anyhow::Result<ExitCode> {
-    let cluster = session.connect().await?;
-    let admin = cluster.admin();
+    let admin = session.admin().await?;
     let mut left = wait.unwrap_or_default();
     let status = loop {
         let status = admin.status().await?;

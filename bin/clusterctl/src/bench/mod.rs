@@ -102,15 +102,13 @@ async fn measure(
     };
     if plan.prepared > 0 {
         let bar = counter("putting objects before the measurement", plan.prepared);
-        let prepared = load::prepare(&objects, plan, interrupt, &bar).await;
+        load::prepare(&objects, plan, interrupt, &bar).await?;
         bar.finish_and_clear();
-        prepared?;
     }
     let before = Usage::until_now(&arguments.server_pid)?;
     let bar = counter(&format!("measuring {}", plan.workload), 0);
-    let outcome = load::measure(&objects, plan, interrupt, &bar).await;
+    let outcome = load::measure(&objects, plan, interrupt, &bar).await?;
     bar.finish_and_clear();
-    let outcome = outcome?;
     // If a daemon has ended meanwhile, the result lacks only the figures of the servers.
     let after = Usage::until_now(&arguments.server_pid).or_else(|_| Usage::until_now(&[]))?;
     let (usage, is_interrupted) = (after.since(before), interrupt.has_come());

@@ -215,9 +215,10 @@ async fn watch(
     let bytes_before = import.read_bytes();
     let mut logged = Instant::now();
     let mut work = Box::pin(pass.run(import, &counts));
-    let done = loop {
+    loop {
         if let Ok(done) = tokio::time::timeout(WATCH, &mut work).await {
-            break done;
+            done?;
+            break;
         }
         let versions = counts.lock().source_versions;
         let read_bytes = import.read_bytes() - bytes_before;
@@ -233,8 +234,7 @@ async fn watch(
             note(&format!("{}, {} read{}", bar.message(), size(read_bytes), estimate.unwrap_or_default()));
             logged = Instant::now();
         }
-    };
+    }
     bar.finish_and_clear();
-    done?;
     Ok(std::mem::take(&mut *counts.lock()))
 }

@@ -73,24 +73,22 @@ async fn extract_one(
 async fn extract_all(session: &Session, disk: &OfflineDisk, to: &Path) -> anyhow::Result<bool> {
     let (mut copied, mut bytes, mut damaged, mut existed) = (0_u64, 0_u64, Vec::new(), 0_u64);
     let bar = bar(&format!("shards of {}", disk.path.display()), disk.store.used_bytes());
-    let done = disk
-        .for_each_page(None, async |page: Vec<ShardStat>| {
-            for stat in page {
-                bar.inc(u64::from(stat.shard_bytes));
-                match disk.store.read(stat.name, 0, 0, PRIORITY).await {
-                    Ok(read) => match new_file::write(&to.join(file_name(&stat.name)), &read.bytes)? {
-                        Finished::Done => (copied, bytes) = (copied + 1, bytes + u64::from(read.shard_bytes)),
-                        Finished::Exists => existed += 1,
-                    },
-                    Err(StoreError::Damaged { name, problem }) => damaged.push((name, problem)),
-                    Err(error) => return Err(error.into()),
-                }
+    disk.for_each_page(None, async |page: Vec<ShardStat>| {
+        for stat in page {
+            bar.inc(u64::from(stat.shard_bytes));
+            match disk.store.read(stat.name, 0, 0, PRIORITY).await {
+                Ok(read) => match new_file::write(&to.join(file_name(&stat.name)), &read.bytes)? {
+                    Finished::Done => (copied, bytes) = (copied + 1, bytes + u64::from(read.shard_bytes)),
+                    Finished::Exists => existed += 1,
+                },
+                Err(StoreError::Damaged { name, problem }) => damaged.push((name, problem)),
+                Err(error) => return Err(error.into()),
             }
-            Ok(())
-        })
-        .await;
+        }
+        Ok(())
+    })
+    .await?;
     bar.finish_and_clear();
-    done?;
     let problem =
         |(name, problem): &(ShardName, String)| json!({ "shard": name.to_string(), "problem": problem });
     let value = json!({

@@ -125,8 +125,7 @@ async fn run(
     options: &MoveOptions,
     next: &str,
 ) -> anyhow::Result<()> {
-    let cluster = session.connect().await?;
-    let admin = cluster.admin();
+    let admin = session.admin().await?;
     let (proof, options) = (options.prepare(&admin).await?, &options.task);
     let Some((plan, task)) = begin_or_find(session, &admin, begin, options).await? else {
         proof.into_iter().for_each(MoveProof::skip);

@@ -34,8 +34,7 @@ pub(crate) async fn replace(
     new: Option<DiskId>,
     options: &MoveOptions,
 ) -> anyhow::Result<()> {
-    let cluster = session.connect().await?;
-    let admin = cluster.admin();
+    let admin = session.admin().await?;
     let status = admin.status().await?;
     let (old, of_old) = device::find(&status, disk.0)?;
     let old = old.clone();

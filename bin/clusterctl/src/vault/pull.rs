@@ -60,7 +60,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let (began, bar, mut buckets) = (Instant::now(), progress::bar("copying", 0), 0);
     let mut missing_before = None;
     let mut missing = BTreeMap::new();
-    let round = puller
+    let failed = puller
         .round(&mut |backlog| {
             buckets = backlog.buckets as u64;
             missing_before.get_or_insert_with(|| backlog.missing.clone());
@@ -68,9 +68,8 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
             bar.set_length(bar.length().unwrap_or(0).max(backlog.bytes()).max(link.bytes()));
             bar.set_position(link.bytes());
         })
-        .await;
+        .await?;
     bar.finish_and_clear();
-    let failed = round?;
     let list: Vec<_> = failed
         .iter()
         .map(|(name, reason)| json!({ "tenant": name.tenant, "bucket": name.bucket, "reason": reason }))

@@ -158,9 +158,8 @@ async fn compare(restore: &Restore<Host>) -> anyhow::Result<RestoreCounts> {
     let keys = |counts: &RestoreCounts| counts.restored.versions + counts.equal + counts.newer;
     let spinner = progress::spinner("comparing");
     let plan =
-        restore.plan(&mut |counts| spinner.set_message(format!("{} keys compared", keys(counts)))).await;
+        restore.plan(&mut |counts| spinner.set_message(format!("{} keys compared", keys(counts)))).await?;
     spinner.finish_and_clear();
-    let plan = plan?;
     ensure!(
         !restore.is_key || keys(&plan) > 0,
         "the point has no object {}: check the key, or choose an earlier point with --as-of",
