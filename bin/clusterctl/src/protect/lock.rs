@@ -7,8 +7,7 @@ use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, Failure, Timestamp, wire};
 use serde_json::{Value, json};
 
-use super::approval;
-use super::parse_time;
+use super::{approval, parse_time};
 use crate::Session;
 use crate::object::Path;
 use crate::output::{size, table};
