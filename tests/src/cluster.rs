@@ -250,8 +250,15 @@ impl TestCluster {
 
     /// The problems that `clusterctl health` reports.
     pub fn problems(&self) -> Vec<serde_json::Value> {
-        let health = program::run(self.clusterctl().args(["--json", "health"])).json();
-        health["problems"].as_array().cloned().unwrap_or_default()
+        let start = Instant::now();
+        loop {
+            // During an election the command can fail, which says nothing about the problems.
+            let health = self.run("--json health").json();
+            if let Some(problems) = health["problems"].as_array() {
+                return problems.clone();
+            }
+            assert!(start.elapsed() < crate::TIMEOUT, "`health` keeps failing: {health}");
+        }
     }
 
     /// A `clusterctl` command with the operator's configuration.

@@ -1,7 +1,6 @@
 //! `clusterctl bench` counts its operations correctly, and deletes its objects.
 
 use std::process::Stdio;
-use std::time::Duration;
 
 use client::Bucket;
 use os::Host;
@@ -9,7 +8,7 @@ use proto::wire;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Map, Value};
 use tests::program::{self, Said};
-use tests::{TestCluster, shape};
+use tests::{TestCluster, eventually, shape};
 
 const BUCKET: &str = "measured";
 
@@ -87,9 +86,8 @@ async fn interrupts_leave_nothing(cluster: &TestCluster, bucket: &Bucket<Host>) 
     let mut command = cluster.clusterctl();
     command.args(["--json", "bench", "put", "--size", "1MiB", "--duration", "60", "--bucket", BUCKET]);
     let child = command.stdout(Stdio::piped()).spawn().expect("started");
-    while bucket.settings().await.expect("there").objects == 0 {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let has_begun = async || (bucket.settings().await.expect("there").objects > 0).then_some(());
+    eventually("the first object is put", has_begun).await;
     let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).expect("a process");
     kill_process(pid, Signal::TERM).expect("interrupted");
     let output = child.wait_with_output().expect("it ends");

@@ -154,10 +154,11 @@ async fn disks_are_rebalanced_after_nodes_join() {
     let shown = cluster.run("rebalance status").ok();
     assert!(shown.out.contains("paused") && shown.out.contains("task resume"), "{}", shown.out);
     assert_eq!(cluster.json("rebalance resume")["state"], "running");
-    let limited = cluster.json(&format!("task limit {} 200MB/s", paused["id"]));
-    assert_eq!(limited["limit_bytes_per_s"], 200_000_000);
+    // At this rate, the task outlasts the election.
+    let limited = cluster.json(&format!("task limit {} 2MB/s", paused["id"]));
+    assert_eq!(limited["limit_bytes_per_s"], 2_000_000);
     let leader = kill_who_waits(&cluster, spawn(&cluster, "rebalance --yes")).await;
-    let said = run_beside(&cluster, "rebalance --yes").await.ok();
+    let said = run_beside(&cluster, "rebalance --yes --limit 200MB/s").await.ok();
     assert!(said.err.contains("is under way already"), "{}", said.err);
     cluster.start_again(&leader);
     let ledger = writer.finish("disks were rebalanced").await;

@@ -5,9 +5,9 @@ use std::process::Command;
 use client::Precondition;
 use proto::wire::Encryption;
 use serde_json::{Value, json};
-use tests::{TestCluster, key, program, shape};
+use tests::{TestCluster, eventually, key, program, shape};
 
-/// Uploads an encrypted object in two parts to the bucket that is the first argument. It waits for the gateway.
+/// Uploads an encrypted object in two parts to the bucket that is the first argument.
 const UPLOAD: &str = "
 import boto3, botocore.config, os, sys
 s3 = boto3.client('s3', endpoint_url=os.environ['AWS_ENDPOINT_URL'], config=botocore.config.Config(retries={'max_attempts': 10}))
@@ -30,6 +30,7 @@ async fn verify(cluster: &TestCluster) {
     let access =
         cadoled::dev::Access::open_or_make(cluster.path(), cluster.layout()).await.expect("an access key");
     cluster.spawn(&access.gateway);
+    eventually("the gateway listens", async || access.is_served().then_some(())).await;
     let bucket = cluster.bucket().await;
     let mut python = Command::new("/usr/bin/python3");
     python.env_clear().envs(cluster.s3_variables());
