@@ -87,10 +87,7 @@ fn listed() -> anyhow::Result<Vec<Job>> {
         jobs.push(Job::new(format!("{}-fuzzer", fuzzer.name), move |seed| fuzzer.prepare(seed)));
     }
     jobs.push(Job::new("packages", |_| deb::lint(&deb::build(run::Profile::Packaged)?)));
-    jobs.push(Job::new("simulator-plants", |seed| {
-        let seeds = format!("{seed}..{}", seed.parse::<u64>()?.saturating_add(3));
-        simulator(&["--plants", "--seeds", &seeds])
-    }));
+    jobs.push(Job::new("simulator-plants", |seed| simulator(&["--plants", "--seed", seed])));
     jobs.push(Job::new("journeys", |seed| {
         let mut journeys = Command::new(run::build(run::Profile::Dev, &["cadole-sim"])?.join("cadole-sim"));
         journeys.args(["journeys", "--count", "2000", "--seed", seed]);

@@ -164,9 +164,9 @@ struct ReplayOptions {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Planted bugs")]
 struct Plants {
-    /// Runs fresh seeds until each planted bug (or that of --plant) is found. With --count or --seeds, runs all these seeds
-    /// with each bug, and prints how many find it.
-    #[arg(long, conflicts_with_all = ["seed", "minutes"])]
+    /// Runs fresh seeds until each planted bug (or that of --plant) is found. --seed names the first one. With --count or
+    /// --seeds, runs all these seeds with each bug, and prints how many find it.
+    #[arg(long, conflicts_with = "minutes")]
     plants: bool,
 }
 
@@ -194,7 +194,7 @@ impl Selection {
         Ok(match &self.seeds {
             Some(SeedRange(range)) => (range.start, Some(range.end - range.start)),
             None if self.from_commit => (commit.seeds()?, self.count),
-            None => (seeds::fresh()?, self.count),
+            None => (self.seed.map_or_else(seeds::fresh, Ok)?, self.count),
         })
     }
 }
