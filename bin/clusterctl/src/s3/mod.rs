@@ -195,8 +195,11 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
     let grants = vec![grant];
     let tenant = session.tenant().await?.name().to_string();
     let cluster = session.connect().await?;
-    let expires_ms =
-        if new.days == 0 { 0 } else { cluster.now().as_millis() + new.days.saturating_mul(DAY_MS) };
+    let expires_ms = if new.days == 0 {
+        0
+    } else {
+        cluster.now().as_millis().saturating_add(new.days.saturating_mul(DAY_MS))
+    };
     let key = AccessKey {
         id: id.clone(),
         tenant,
