@@ -1,7 +1,7 @@
 //! Shards that could not be repaired, with the number of consecutive failures and the last reason.
 //!
 //! A shard that fails does not stop other repairs. After [`FAILURES_MAX`] failures it is quarantined, and operators see it
-//! in the log and in reports. Its repair is still tried again, with the back-off of the [`scheduler`](crate::repair::board).
+//! in the log and in reports. Its repair is still tried again, with the back-off of the [`scheduler`](crate::repair::scheduler).
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;

@@ -343,7 +343,7 @@ impl<E: DaemonEnv> ShardService<E> {
         Ok(Answer::new(Reply::WitnessDisks(wire::WitnessDisksReply { full })))
     }
 
-    /// Tenants, writers and gateways need a grant, once the cluster requires grants. Operators then write only to recent
+    /// Each client with the role of a tenant needs a grant, once the cluster requires grants. Operators then write only to recent
     /// extents, so that they cannot fill the place of a missing shard with other bytes.
     fn check_grant(&self, peer: &Identity, grant: &[u8], scope: Scope) -> Result<(), Failure> {
         let membership = &self.0.membership;
