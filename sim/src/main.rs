@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::{Parser, Subcommand, ValueEnum};
-use rustix::mm::{Advice, madvise};
 use sim::run::rehearsal::{Event, Rehearsal, rehearse};
 use sim::run::{RunOptions, VARIED, run};
 use sim::world::fault_class::FaultClass;
@@ -197,22 +196,7 @@ fn variation(text: &str) -> Result<(String, u64), String> {
     }
 }
 
-/// Asks for huge pages for the heap, which saves most page faults. The daemons need an allocator that does not ask itself, and all
-/// programs share its features. So this function advises a large block, whose addresses the allocator then uses again.
-#[allow(unsafe_code)]
-fn prefer_huge_pages() {
-    const BLOCK_BYTES: usize = 896 << 20;
-    const HUGE_PAGE_BYTES: usize = 2 << 20;
-    let mut block = Vec::<u8>::with_capacity(BLOCK_BYTES);
-    let start = block.as_mut_ptr().map_addr(|address| address.next_multiple_of(HUGE_PAGE_BYTES));
-    // SAFETY: the range lies within the block, and this advice changes neither its bytes nor who may touch them.
-    let advised = unsafe { madvise(start.cast(), BLOCK_BYTES - HUGE_PAGE_BYTES, Advice::LinuxHugepage) };
-    // A kernel without huge pages refuses, and the run is only slower.
-    advised.ok();
-}
-
 fn main() -> ExitCode {
-    prefer_huge_pages();
     match Arguments::parse().command {
         Command::Run(arguments) => run_seed(&arguments, run),
         Command::Journeys { run, first, count } => run_seed(&run, |options, story| {
