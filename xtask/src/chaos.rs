@@ -15,8 +15,9 @@ use crate::{packages, run, sim, tree};
 pub(crate) const PROGRAM: &str = "cadole-chaos";
 /// Names the bug that is switched on.
 const SWITCH: &str = "CADOLE_PLANT";
-/// The exit statuses of a run that has found lost or wrong data, or a cluster that does not recover.
-const FOUND: &str = "3|4|101";
+/// Runs its arguments, and succeeds if their exit status reports lost or wrong data, a cluster that does not recover, or a
+/// crashed daemon. A signal to the shell also ends the run.
+const FINDS: &str = r#""$@" & trap 'kill $!' INT TERM; wait $!; case $? in 3|4|101) ;; *) exit 1;; esac"#;
 
 /// A mistake in production code: the expression `wrong` instead of `right`.
 pub(crate) struct Plant {
@@ -95,7 +96,7 @@ impl Plant {
             PLANTED.get_or_init(|| ());
         }
         let mut command = Command::new("sh");
-        command.args(["-c", &format!("\"$@\"; case $? in {FOUND}) ;; *) exit 1;; esac"), "sh"]);
+        command.args(["-c", FINDS, "sh"]);
         // This also puts the correct programs back into cargo's directory.
         command.arg(build()?.join(PROGRAM));
         command
@@ -147,6 +148,15 @@ fn build_planted(target: &Path, dir: &Path) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_finding_counts() {
+        let is_found = |status: &u8| {
+            let script = format!("exit {status}");
+            Command::new("sh").args(["-c", FINDS, "sh", "sh", "-c", &script]).status().unwrap().success()
+        };
+        assert_eq!(Vec::from_iter([0, 1, 2, 3, 4, 5, 101].into_iter().filter(is_found)), [3, 4, 101]);
+    }
 
     #[test]
     fn each_bug_has_one_place() {

@@ -26,16 +26,20 @@ mod sandbox;
 mod schedule;
 mod system;
 
+use std::panic::catch_unwind;
 use std::process::ExitCode;
 
+use anyhow::anyhow;
 use clap::Parser;
 
 fn main() -> ExitCode {
     let arguments = arguments::Arguments::parse();
-    let status = match sandbox::inside() {
+    let test = || match sandbox::inside() {
         Some((seed, abilities)) => run::run(&arguments, seed, abilities),
         None => sandbox::run_all(&arguments),
     };
+    // A panic would exit with 101, which means that a daemon has crashed.
+    let status = catch_unwind(test).unwrap_or_else(|_| Err(anyhow!("the test itself has panicked")));
     ExitCode::from(status.unwrap_or_else(|error| {
         eprintln!("cadole-chaos: {error:#}");
         journal::NO_VERDICT
