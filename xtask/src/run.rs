@@ -12,6 +12,11 @@ use crate::{procfs, rocksdb};
 /// The duration of the first build, for messages.
 const FIRST_BUILD: &str = "some twenty minutes of processor time";
 
+/// Number of processor cores that this process and its children may use.
+pub(crate) fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
 /// The command with the words of this line: a program and its arguments. No shell is involved.
 pub(crate) fn words(line: &str) -> Command {
     let mut words = line.split(' ');

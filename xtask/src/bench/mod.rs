@@ -26,7 +26,7 @@ use clap::{Args, Subcommand};
 
 use crate::cluster::Cluster;
 use crate::run::Profile;
-use crate::{packages, procfs, run, sim, tree};
+use crate::{packages, procfs, run, tree};
 use load::Load;
 
 #[derive(Debug, Args)]
@@ -246,7 +246,7 @@ fn machine() -> String {
     format!(
         "{}, {} cores, {} of memory, Linux {}",
         of("cpuinfo", "model name"),
-        sim::cores(),
+        run::cores(),
         of("meminfo", "MemTotal"),
         kernel.trim()
     )

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, Io};
-use crate::sim;
+use crate::run;
 
 /// The counters at the begin of the interval.
 pub(super) struct Window {
@@ -40,7 +40,7 @@ impl Window {
     pub(super) fn spent(&self, cluster: &Cluster) -> Spent {
         let (read_bytes, written_bytes) = cluster.node_io().since(&self.io);
         let took = self.at.elapsed();
-        let cores = sim::cores() as f64;
+        let cores = run::cores() as f64;
         Spent {
             took,
             cpu_seconds: cluster.cpu_seconds() - self.cpu_seconds,

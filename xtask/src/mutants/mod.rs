@@ -17,7 +17,8 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::packages;
-use crate::sim::{cores, pool, program::Program, stop::Stop};
+use crate::run::cores;
+use crate::sim::{pool, program::Program, stop::Stop};
 use check::Check;
 use first::FirstPass;
 use planted::Planted;

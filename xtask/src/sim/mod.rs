@@ -29,12 +29,11 @@ mod summary;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::thread::available_parallelism;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use crate::run::Profile;
+use crate::run::{Profile, cores};
 use campaign::Campaign;
 use case::Case;
 use commit::Commit;
@@ -229,11 +228,6 @@ impl DriverOptions {
     fn jobs(&self) -> usize {
         self.jobs.unwrap_or_else(cores)
     }
-}
-
-/// Number of processor cores that this process may use.
-pub(crate) fn cores() -> usize {
-    available_parallelism().map_or(1, usize::from)
 }
 
 fn minutes(text: &str) -> Result<Duration, String> {
