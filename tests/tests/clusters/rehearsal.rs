@@ -83,6 +83,7 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     let cluster = &rehearsal.cluster;
     cluster.run("tenant create dijon").ok();
     cluster.run("tenant quota dijon --bytes 10MB").ok();
+    cluster.run("--tenant dijon s3 key add --days 999999999999").failed_with(&["too large", "--days 0"]);
     let [own, stolen] = [(); 2].map(|()| cluster.json("--tenant dijon s3 key add --preset full"));
     rehearsal.s3("friday", &own);
     let other = cluster.client("tenant/demo").await.tenant("demo".parse().expect("a name"));

@@ -198,7 +198,8 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
     let expires_ms = if new.days == 0 {
         0
     } else {
-        cluster.now().as_millis().saturating_add(new.days.saturating_mul(DAY_MS))
+        let end = new.days.checked_mul(DAY_MS).and_then(|life| life.checked_add(cluster.now().as_millis()));
+        end.context("--days is too large: use --days 0 for a key that never expires")?
     };
     let key = AccessKey {
         id: id.clone(),
