@@ -7,7 +7,7 @@ use std::process::{Child, Command, ExitStatus};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use cadoled::dev::{self, Daemon, Layout, Shape};
+use cadoled::dev::{self, Access, Daemon, Layout, Shape};
 use client::{Bucket, Cluster};
 use os::{Credentials, Host, HostOptions};
 use proto::wire;
@@ -205,7 +205,7 @@ impl TestCluster {
 
     /// The environment variables for S3 clients of the gateway `s3-1`.
     pub fn s3_variables(&self) -> BTreeMap<String, String> {
-        let text = std::fs::read_to_string(self.path().join("s3-1/env")).expect("the variables");
+        let text = std::fs::read_to_string(Access::variables_in(self.path())).expect("the variables");
         let words = text.split_whitespace().filter_map(|word| word.split_once('='));
         words.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
     }
@@ -258,6 +258,7 @@ impl TestCluster {
                 return problems.clone();
             }
             assert!(start.elapsed() < crate::TIMEOUT, "`health` keeps failing: {health}");
+            std::thread::sleep(POLL);
         }
     }
 
@@ -406,6 +407,10 @@ impl Drop for TestCluster {
             let _ = child.kill();
             let _ = child.wait();
             let _ = std::fs::remove_file(self.path().join(name).join("pid"));
+        }
+        // A daemon that `cadoled dev start` has started is no child of the test.
+        for home in std::fs::read_dir(self.path()).into_iter().flatten().flatten() {
+            let _ = self.daemon(&home.file_name().to_string_lossy()).kill();
         }
         let breach = self.breach();
         if std::thread::panicking() || breach.is_some() {

@@ -80,8 +80,6 @@ async fn a_started_daemon_serves() {
         .expect("the killed daemon has released its port");
     dev("start meta-1 node-1").failed_with(&["meta-1 ended at its start", "in use", "meta-1/log"]);
     assert!(cluster.runs("node-1"));
-    // The node is no child of the test, so it would outlive the cluster.
-    dev("kill node-1").ok();
 }
 
 /// The printed commands for the vault work. A restart continues the copy, and does not undo a take-over.

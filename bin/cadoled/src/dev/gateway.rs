@@ -51,13 +51,18 @@ struct Config<'a> {
 }
 
 impl Access {
+    /// The path of [`Self::variables`] for the cluster in `dir`.
+    pub fn variables_in(dir: &Path) -> PathBuf {
+        dir.join(NAME).join("env")
+    }
+
     /// Creates the gateway's files and its first access key, unless they exist.
     ///
     /// # Errors
     ///
     /// When files cannot be written, or the cluster does not answer.
     pub async fn open_or_make(dir: &Path, layout: &Layout) -> anyhow::Result<Self> {
-        let variables = dir.join(NAME).join("env");
+        let variables = Self::variables_in(dir);
         let known = layout.gateways.first().filter(|_| variables.exists());
         let address = match known {
             Some(gateway) => gateway.address.clone(),
@@ -68,7 +73,7 @@ impl Access {
 
     /// Creates the files of a vault's gateway, unless they exist. It has the sealing key and the access key of the source.
     pub(super) fn of_vault(dir: &Path, layout: &Layout, source: &Path) -> anyhow::Result<Self> {
-        let variables = dir.join(NAME).join("env");
+        let variables = Self::variables_in(dir);
         let address = if let Some(gateway) = layout.gateways.first().filter(|_| variables.exists()) {
             gateway.address.clone()
         } else {
