@@ -123,12 +123,12 @@ impl PagedTable {
     }
 }
 
-/// Begins a text with the leader whose view it shows.
+/// Returns `text` below a line that names the leader whose view the text shows.
 pub(crate) fn view(status: &wire::GetStatusReply, text: &str) -> String {
     format!("as metadata server {} sees it, the leader of term {}\n{text}", status.leader_id, status.term)
 }
 
-/// The failures that data tolerates: `2 disks, 1 node or 1 rack`.
+/// Returns the failures that data tolerates as text: `2 disks, 1 node or 1 rack`.
 pub(crate) fn tolerance(disks: u32, nodes: u32, racks: u32) -> String {
     let disks = count(disks.into(), "disk");
     format!("{disks}, {} or {}", count(nodes.into(), "node"), count(racks.into(), "rack"))

@@ -316,7 +316,7 @@ impl Report {
         format.print(&json, || {
             let limits = [
                 format!(
-                    "lost unless a vault has them, of the changes since that state: objects of up to {}, copies, deletions, content types, user metadata, tags and locks",
+                    "these changes since that state are lost unless a vault has them: objects of up to {}, copies, deletions, content types, user metadata, tags and locks",
                     ByteSize(INLINE_BYTES_MAX as u64)
                 ),
                 "the shards do not say whether a put was refused, or its object deleted since: such objects come back, too".to_owned(),
