@@ -4,6 +4,8 @@
 //! any time. The steps: the slots leave the disk, the operator replaces the disk, the new disk registers, and the cluster
 //! restores full redundancy.
 
+use std::convert::Infallible;
+use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::bail;
@@ -39,6 +41,8 @@ pub(crate) async fn replace(
     let (old, of_old) = device::find(&status, disk.0)?;
     let old = old.clone();
     let (proof, options) = (options.prepare(&admin).await?, &options.task);
+    let node = status.nodes.iter().flat_map(|status| &status.node).find(|node| node.id == old.node);
+    let mut bay = pin!(report_bay(session, &admin, &old, node.map_or("", |node| &node.address)));
     let (mut task, mut is_new) = (None, false);
     if old.duty() != Duty::Retired {
         session.say(&steps(&old, new.is_some()));
@@ -56,14 +60,16 @@ pub(crate) async fn replace(
             return Ok(());
         };
         is_new = plan.is_some();
-        task = Some(if options.no_wait { begun } else { watch(session, &admin, begun.id).await? });
         if options.no_wait {
-            let json = json!({ "task": task.as_ref().map(|task| to_json(task, None)) });
-            session.format.print(&json, || {
+            session.format.print(&json!({ "task": to_json(&begun, None) }), || {
                 format!("step 1 continues in the cluster; to watch it and continue: clusterctl disk replace {disk}")
             });
             return Ok(());
         }
+        task = Some(tokio::select! {
+            done = watch(session, &admin, begun.id) => done?,
+            never = &mut bay => match never {},
+        });
     }
     let state = match successor(&admin.map().await?, &old, new) {
         Some(new) => {
@@ -76,7 +82,10 @@ pub(crate) async fn replace(
         return Ok(());
     }
     session.say(&state);
-    let new = wait_for_new(session, &admin, &old, new).await?;
+    let new = tokio::select! {
+        new = wait_for_new(session, &admin, &old, new) => new?,
+        never = &mut bay => match never {},
+    };
     wait_for_redundancy(session, &admin).await?;
     let mut json =
         json!({ "disk": disk.0, "new_disk": new.id, "task": task.as_ref().map(|task| to_json(task, None)) });
@@ -110,8 +119,8 @@ fn steps(old: &wire::Disk, has_new: bool) -> String {
     lines.push(format!("  2. unmount and remove the disk {pull}"));
     if !has_new {
         lines.push(format!(
-            "  3. mount the new disk, empty, at the path of {name} in the node's configuration: the running node takes it \
-             (a node older than 0.4.0 has to be stopped for steps 2 and 3)"
+            "  3. mount the new disk, empty, at the path of {name} in the node's configuration, and give it to the node's user \
+             (chown cadole-node: PATH): the running node takes it (a node older than 0.4.0 has to be stopped for steps 2 and 3)"
         ));
         lines.push("  4. the new disk registers and gets a new id; this command waits".to_owned());
     }
@@ -137,7 +146,6 @@ async fn wait_for_new(
     new: Option<DiskId>,
 ) -> anyhow::Result<wire::Disk> {
     let mut is_announced = false;
-    let mut told = None;
     loop {
         let map = admin.map().await?;
         if let Some(new) = successor(&map, old, new) {
@@ -152,23 +160,35 @@ async fn wait_for_new(
         if !std::mem::replace(&mut is_announced, true) {
             session.say("waiting for the new disk; you can interrupt this command and run it again");
         }
-        if new.is_none()
-            && let Some(bay) = state_of_bay(admin, &map, old).await.filter(|bay| told.as_ref() != Some(bay))
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Prints each change in the bay of the old disk. That matters during step 1, too: if no other disk can take the slots, that step
+/// ends only after the swap.
+async fn report_bay(session: &Session, admin: &Admin<Host>, old: &wire::Disk, address: &str) -> Infallible {
+    let mut printed = None;
+    loop {
+        if let Ok(info) = admin.node_info(address, NodeId(old.node)).await
+            && let Some(state) = state_of_bay(&info.disks, &old.name)
+            && printed.as_ref() != Some(&state)
         {
-            session.say(&format!("{} of node {}: {bay}", old.name, old.node));
-            told = Some(bay);
+            session.say(&format!("{} of node {}: {state}", old.name, old.node));
+            printed = Some(state);
         }
         tokio::time::sleep(POLL).await;
     }
 }
 
-/// The node's own words about the place of a retired disk. `None` while it has a working disk open there, or does not answer.
-async fn state_of_bay(admin: &Admin<Host>, map: &wire::Map, old: &wire::Disk) -> Option<String> {
-    let node = map.nodes.iter().find(|node| node.id == old.node && node.health() == wire::Health::Up)?;
-    let info = admin.node_info(&node.address, NodeId(node.id)).await.ok()?;
-    match info.disks.into_iter().find(|report| report.name == old.name) {
+/// Describes the bay with this name. `None` while the node has a working disk open there.
+fn state_of_bay(reports: &[wire::DiskReport], name: &str) -> Option<String> {
+    match reports.iter().find(|report| report.name == name) {
         None => Some("the old disk is closed, and can be unmounted".to_owned()),
-        Some(report) => Some(report.failure).filter(|failure| !failure.is_empty()),
+        // Only an open disk has a UUID.
+        Some(report) if report.uuid.is_empty() && report.trouble() == wire::DiskTrouble::Broken => {
+            Some(format!("{}; the disk is closed, and you can swap it now", report.failure))
+        }
+        Some(report) => Some(report.failure.clone()).filter(|failure| !failure.is_empty()),
     }
 }
 
@@ -219,6 +239,27 @@ mod tests {
         assert_eq!(successor(&map, &old, None).map(|disk| disk.id), Some(5));
         map.disks.last_mut().expect("a disk").health = Down.into();
         assert_eq!(successor(&map, &old, None), None);
+    }
+
+    /// The operator is asked to swap only a disk that the node has closed.
+    #[test]
+    fn only_a_closed_disk_is_to_be_swapped() {
+        use wire::DiskTrouble::{Broken, NotPermitted, Unspecified};
+        let state = |uuid: &'static [u8], failure: &str, trouble: wire::DiskTrouble| {
+            let report = wire::DiskReport {
+                name: "bay-1".into(),
+                uuid: uuid.into(),
+                failure: failure.into(),
+                trouble: trouble.into(),
+                ..Default::default()
+            };
+            state_of_bay(&[report], "bay-1")
+        };
+        assert_eq!(state(b"open", "", Unspecified), None);
+        assert_eq!(state(b"open", "a write failed", Broken).as_deref(), Some("a write failed"));
+        assert_eq!(state(b"", "permission denied", NotPermitted).as_deref(), Some("permission denied"));
+        assert!(state(b"", "I/O error", Broken).is_some_and(|text| text.contains("swap it now")));
+        assert!(state_of_bay(&[], "bay-1").is_some_and(|text| text.contains("can be unmounted")));
     }
 
     /// A disk that still serves must not be removed yet. A dead disk can be removed at once.
