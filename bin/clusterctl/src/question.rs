@@ -19,7 +19,7 @@ pub(crate) fn ask(session: &Session, yes: bool, question: &str, otherwise: &str)
         return Ok(());
     }
     if is_script(session) {
-        bail!("this needs a confirmation, but there is no terminal: {otherwise}");
+        bail!("this needs a confirmation, but there is no terminal; {otherwise}");
     }
     let mut err = io::stderr();
     write!(err, "{question} [y/N] ")?;

@@ -83,7 +83,6 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     let cluster = &rehearsal.cluster;
     cluster.run("tenant create dijon").ok();
     cluster.run("tenant quota dijon --bytes 10MB").ok();
-    cluster.run("--tenant dijon s3 key add --days 999999999999").failed_with(&["too large", "--days 0"]);
     let [own, stolen] = [(); 2].map(|()| cluster.json("--tenant dijon s3 key add --preset full"));
     rehearsal.s3("friday", &own);
     let other = cluster.client("tenant/demo").await.tenant("demo".parse().expect("a name"));
@@ -130,6 +129,14 @@ async fn an_attack_is_noticed_stopped_and_undone() {
 
     purge_and_copy(cluster, time).await;
     limit_deletions(cluster, text(&own["id"]));
+    add_keys_with_mistakes(cluster);
+}
+
+/// A key that could never work, or whose end no time can hold, is not added silently.
+fn add_keys_with_mistakes(cluster: &TestCluster) {
+    cluster.run("--tenant dijon s3 key add --days 999999999999").failed_with(&["too large", "--days 0"]);
+    let early = cluster.run("--tenant dijon s3 key add --preset backup --bucket missing").ok();
+    assert!(early.err.contains("there is no bucket missing"), "{}", early.err);
 }
 
 /// A purge ends the refusal of writes. A copy of a bucket has the objects of that time.

@@ -83,7 +83,14 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         confirm_period(session, arguments.yes, what, Some(Period(before_ms)), period)
     };
     let change = match command {
-        Command::TwoPersons { off } => Change::NeedsTwoPersons(!off),
+        Command::TwoPersons { off } => {
+            if !off {
+                note(
+                    "switching the rule off takes two operators, too: the second one needs a certificate of their own",
+                );
+            }
+            Change::NeedsTwoPersons(!off)
+        }
         Command::Grants { off } => Change::NeedsGrants(!off),
         Command::Grace { period } => Change::GraceMs(confirm("the grace period", grace_ms, period)?.0),
         Command::LongestRetention { period } => {

@@ -20,7 +20,7 @@ use crate::Session;
 use crate::incident::limits::{self, Consequence, LossLimits};
 use crate::keys::file::KeyFile;
 use crate::keys::{encryption, sealing, tenant};
-use crate::output::table;
+use crate::output::{note, table};
 use crate::protect::approval::{self, Request, Submitted};
 use crate::question::shell_word;
 use crate::status::time;
@@ -193,7 +193,15 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
         grant.push_rights(Right::DeleteVersions);
     }
     let grants = vec![grant];
-    let tenant = session.tenant().await?.name().to_string();
+    let tenant = session.tenant().await?;
+    if let Some(name) = new.bucket.as_ref().filter(|_| preset != Preset::Full)
+        && tenant.buckets().await.is_ok_and(|buckets| buckets.iter().all(|it| it.name != name.as_str()))
+    {
+        note(&format!(
+            "there is no bucket {name}, and this key cannot create it: use `clusterctl bucket create`"
+        ));
+    }
+    let tenant = tenant.name().to_string();
     let cluster = session.connect().await?;
     let expires_ms = if new.days == 0 {
         0
