@@ -108,6 +108,7 @@ async fn one_command_on_each_machine() {
     drop(third);
     let mut repeated = begin();
     assert!(eventually("the repeated command ends", async || repeated.ended()).await.success());
+    assert!(fs::read_to_string(&screen).expect("a text").contains("Next:\n  clusterctl rebalance"));
     let mut promtool = Command::new(program::path("promtool"));
     program::run(
         promtool

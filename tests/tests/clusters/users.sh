@@ -66,6 +66,9 @@ done
 as_backup test -r etc/cadole/meta/meta-1.key
 refused as_backup test -w etc/cadole/meta/meta-1.key -o -w etc/cadole/meta -o -x var/lib/cadole/meta
 
+echo 'gateways = []' >portal.toml
+cadoled config chown --root "$root" portal.toml 2>&1 | grep -q 'configures a portal'
+
 # The steps of docs/install.md for the puller.
 cadoled ca issue --dir etc/cadole/ca --role importer --id vault-1 --out etc/cadole/vault/importer
 chown -R "$(id_of cadole-vault)" etc/cadole/vault/importer

@@ -61,12 +61,14 @@ pub(super) async fn run(arguments: &Arguments, files: &Files) -> anyhow::Result<
         never = os::ca::serve(authority, listener) => match never {},
         status = wait(host, metas, nodes) => status,
     };
+    let disks = status.disks.iter().flat_map(|status| &status.disk);
+    let next = if status.groups == 0 { "profile create rs-4-2 --k 4 --m 2" } else { "rebalance" };
     Ok(format!(
-        "the cluster has {} metadata servers, {} nodes and {} disks. Next:\n  clusterctl profile create rs-4-2 --k 4 --m 2\n  \
+        "the cluster has {} metadata servers, {} nodes and {} disks. Next:\n  clusterctl {next}\n  \
          clusterctl status\nThen move {} and {} off this machine: their keys control the cluster.",
         status.members.len(),
         status.nodes.len(),
-        status.disks.len(),
+        disks.filter(|disk| disk.duty() != wire::Duty::Retired).count(),
         files.etc.join("ca").display(),
         files.etc.join("operator").display()
     ))

@@ -35,6 +35,11 @@ impl Daemon {
         let text = os::text::read(file).with_context(|| format!("{}: cannot be read", file.display()))?;
         let table: Table =
             daemon::config::parse(&text).map_err(|error| anyhow!("{}: {error}", file.display()))?;
+        ensure!(
+            !table.contains_key("gateways"),
+            "{} configures a portal, whose files stay with root: let the group cadole-portal read them (docs/portal-setup.md)",
+            file.display()
+        );
         let path = |key: &&str| {
             let value = match key.split_once('.') {
                 Some((section, key)) => table.get(section)?.get(key),
