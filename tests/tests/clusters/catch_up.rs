@@ -4,25 +4,35 @@ use bytes::Bytes;
 use client::PutOptions;
 use tests::{TestCluster, shape};
 
-/// The log no longer has the first entries when a server is added. The server leads afterwards, and has every object.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_new_server_gets_the_state_as_files() {
-    let cluster = TestCluster::start(shape()).await;
+/// Restarts the metadata servers, which then make a snapshot after this many entries, and keep no log before it.
+fn snapshot_every(cluster: &TestCluster, entries: u64) {
     for name in cluster.names("metas") {
         cluster.stop(&name);
         cluster.configure(&name, |text| {
             let others = text.lines().filter(|line| {
                 !["snapshot_every", "log_entries", "follower_reads"].iter().any(|key| line.starts_with(key))
             });
-            let keys = "[meta]\nsnapshot_every_entries = 50\nlog_entries_kept = 0\nfollower_reads = true";
-            others.collect::<Vec<_>>().join("\n").replace("[meta]", keys) + "\n"
+            let keys = format!(
+                "[meta]\nsnapshot_every_entries = {entries}\nlog_entries_kept = 0\nfollower_reads = true"
+            );
+            others.collect::<Vec<_>>().join("\n").replace("[meta]", &keys) + "\n"
         });
         cluster.start_again(&name);
     }
+}
+
+/// The log no longer has the first entries when a server is added. The server leads afterwards, and has every object.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_server_gets_the_state_as_files() {
+    let cluster = TestCluster::start(shape()).await;
+    snapshot_every(&cluster, 50);
     let (bucket, key) = (cluster.bucket().await, |number: usize| number.to_string().parse().expect("a key"));
     for number in 0..400 {
         bucket.put(&key(number), Bytes::from(vec![7; number]), PutOptions::default()).await.expect("a put");
     }
+    // A further snapshot would remove the copy that shows that files were sent. `meta add` still waits for the files, since
+    // the new server lags by more than twice this number.
+    snapshot_every(&cluster, 150);
     let (leader, address) = (cluster.leader(&cluster.operator().await).await, cluster.add_meta(4));
     cluster.spawn("meta-4");
     cluster.run(&format!("meta add 4={address}")).ok();
