@@ -21,6 +21,8 @@ pub(super) enum Need<'a> {
     Nothing,
     /// Enough shards of each stripe of the key's object.
     Shards(&'a Key),
+    /// Enough shards of an object that was replaced during the get. The metadata no longer says which group had them.
+    ReplacedShards,
     /// Enough disks of any group.
     Places,
 }
@@ -57,7 +59,7 @@ pub(super) fn judge(
     // Operators may still change the cluster after the last fault, and other checkers judge that time.
     if !is_in_reach || cluster.faults.is_calm() {
         cluster.findings.excuse(Excuse::OutOfReach);
-    } else if matches!(need, Need::Places) && cluster.plan.room.is_some() {
+    } else if matches!(need, Need::Places) && cluster.plan.may_fill_disks() {
         cluster.findings.excuse(Excuse::NoRoom);
     } else {
         let text = format!(

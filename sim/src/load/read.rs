@@ -66,12 +66,13 @@ impl Worker {
         };
         let mut stream = match opened {
             Ok(stream) => stream,
-            Err(error) => return self.get_failed(begun, number, range.as_ref(), &error),
+            Err(error) => return self.get_failed(begun, number, range.as_ref(), Need::Shards(&key), &error),
         };
         let behaviour = self.behaviour();
         let mut taken = None;
         loop {
             // Until the first piece arrives, the stream may change to a newer version of the object.
+            let version = stream.info().version;
             let bytes = stream.range().end.saturating_sub(stream.range().start);
             begun.set_limit(self.limit(self.timeout(), bytes, self.timeout() + behaviour.rest));
             match stream.next().await {
@@ -99,7 +100,14 @@ impl Worker {
                     }
                     break;
                 }
-                Err(error) => return self.get_broke_off(begun, number, range.as_ref(), taken, &error),
+                Err(error) => {
+                    let need = if stream.info().version == version {
+                        Need::Shards(&key)
+                    } else {
+                        Need::ReplacedShards
+                    };
+                    return self.get_broke_off(begun, number, range.as_ref(), need, taken, &error);
+                }
             }
         }
         let found = taken.map(|taken| taken.found);
@@ -133,7 +141,7 @@ impl Worker {
                 begun.end(Outcome::Read(Some(found(&info, value))));
                 Service::Reached
             }
-            Err(error) => self.get_failed(begun, number, None, &error),
+            Err(error) => self.get_failed(begun, number, None, Need::Shards(&key), &error),
         }
     }
 
@@ -200,11 +208,12 @@ impl Worker {
         begun: RunningOperation,
         number: u64,
         asked: Option<&Range<u64>>,
+        need: Need<'_>,
         taken: Option<Taken>,
         error: &GetError,
     ) -> Service {
-        let Some(taken) = taken else { return self.get_failed(begun, number, asked, error) };
-        self.check_get_error(&begun, &key_name(number), asked, error);
+        let Some(taken) = taken else { return self.get_failed(begun, number, asked, need, error) };
+        self.check_get_error(&begun, &key_name(number), asked, need, error);
         let ended = outcome::of_get(error);
         self.failed(begun, outcome::Ended { outcome: Outcome::Read(Some(taken.found)), ..ended }, error)
     }
@@ -214,9 +223,10 @@ impl Worker {
         begun: RunningOperation,
         number: u64,
         asked: Option<&Range<u64>>,
+        need: Need<'_>,
         error: &GetError,
     ) -> Service {
-        self.check_get_error(&begun, &key_name(number), asked, error);
+        self.check_get_error(&begun, &key_name(number), asked, need, error);
         let ended = outcome::of_get(error);
         if ended.outcome == Outcome::Read(None) {
             self.gone(number);
@@ -230,12 +240,13 @@ impl Worker {
         begun: &RunningOperation,
         key: &Key,
         asked: Option<&Range<u64>>,
+        need: Need<'_>,
         error: &GetError,
     ) {
         match error {
             GetError::Damaged(_) => self.broken(format!("{key}: {error}")),
             GetError::Undecodable { .. } | GetError::DeadlineExceeded { .. } => {
-                self.unanswered(begun, Need::Shards(key), error)
+                self.unanswered(begun, need, error)
             }
             GetError::NoSuchBucket(_) => self.broken(format!("{key}: its bucket was acknowledged; {error}")),
             GetError::BadRange { size, .. } if range_of(asked, *size).is_ok() => {

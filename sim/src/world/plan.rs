@@ -327,6 +327,12 @@ impl Plan {
         self.faults.contains_key(&class)
     }
 
+    /// Whether the disks have little free space, or a recipe's load is larger than all disks together.
+    pub(crate) fn may_fill_disks(&self) -> bool {
+        let capacity: u64 = self.racks.iter().flatten().flat_map(|node| &node.disks).sum();
+        self.room.is_some() || self.load.keys.saturating_mul(self.load.size_max) / OF_LARGEST > capacity
+    }
+
     /// Leaves out the features and classes that cannot meet a `wanted` or a rarer one.
     pub(crate) fn resolve_conflicts(&mut self, wanted: &[FaultClass]) {
         use FaultClass::{AllClocksJump, LyingMeta, MetaRestore, Rotation, Vault};
