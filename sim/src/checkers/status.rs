@@ -238,20 +238,24 @@ async fn second_daemon(cluster: &Arc<Cluster>) -> Result<(), String> {
     let latest = oracle::metadata(cluster)?;
     let is_open = |disk: &placement::Disk| disk.duty != placement::AdminState::Retired;
     nodes.retain(|node| latest.machine.map().disks_of(node.id).any(is_open));
-    drop(latest);
     let Some(node) = cluster.world.stream("status").pick(&nodes).cloned() else { return Ok(()) };
+    // The same holds if its remaining disks are dead. The first daemon then has to be reported instead.
+    let present = oracle::disks(cluster).by_uuid;
+    let serves =
+        latest.machine.map().disks_of(node.id).any(|disk| is_open(disk) && present.contains_key(&disk.uuid));
+    drop((latest, present));
     let address = format!("{}:{SECOND_PORT}", node.process.host().address());
     let is_over = Arc::new(AtomicBool::new(false));
     let flag = is_over.clone();
     node.start_second(cluster, move || flag.load(Ordering::Relaxed));
     let named = eventually(cluster, |status| {
         let told = of(status, node.id);
-        let is_known =
-            told.and_then(|told| told.node.as_ref()).is_some_and(|known| known.address == node.address());
-        let is_named = told
-            .and_then(|told| told.rival.as_ref())
-            .is_some_and(|rival| rival.is_beside && rival.address == address);
-        if is_known && is_named {
+        let known = told.and_then(|told| told.node.as_ref()).map(|known| known.address.as_str());
+        let rival = told.and_then(|told| told.rival.as_ref()).filter(|rival| rival.is_beside);
+        let are_named = |first: &str, second: &str| {
+            known == Some(first) && rival.is_some_and(|rival| rival.address == second)
+        };
+        if are_named(&node.address(), &address) || !serves && are_named(&address, &node.address()) {
             return Ok(());
         }
         Err(format!(
