@@ -239,7 +239,7 @@ async fn second_daemon(cluster: &Arc<Cluster>) -> Result<(), String> {
     let is_open = |disk: &placement::Disk| disk.duty != placement::AdminState::Retired;
     nodes.retain(|node| latest.machine.map().disks_of(node.id).any(is_open));
     let Some(node) = cluster.world.stream("status").pick(&nodes).cloned() else { return Ok(()) };
-    // The same holds if its remaining disks are dead. The first daemon then has to be reported instead.
+    // If the node's open disks are all dead, the second daemon may take over, too. The first is then reported as the rival.
     let present = oracle::disks(cluster).by_uuid;
     let serves =
         latest.machine.map().disks_of(node.id).any(|disk| is_open(disk) && present.contains_key(&disk.uuid));

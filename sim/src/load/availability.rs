@@ -72,9 +72,11 @@ pub(super) fn judge(
 }
 
 fn has_disks(cluster: &Cluster, reach: &Reach, since: Duration, need: Need<'_>) -> Option<bool> {
-    if matches!(need, Need::Nothing) {
-        return Some(true);
-    }
+    let key = match need {
+        Need::Nothing => return Some(true),
+        Need::Shards(key) => Some(key),
+        Need::ReplacedShards | Need::Places => None,
+    };
     let latest = oracle::latest(cluster)?;
     let mut disks = oracle::disks(cluster);
     let nodes = cluster.nodes();
@@ -82,7 +84,7 @@ fn has_disks(cluster: &Cluster, reach: &Reach, since: Duration, need: Need<'_>) 
         |id| nodes.iter().any(|node| node.id == id && reach.is_steady(node.process.host(), since));
     disks.by_uuid.retain(|_, disk| is_steady(disk.node));
     let map = latest.machine.map();
-    let Need::Shards(key) = need else {
+    let Some(key) = key else {
         return Some(map.groups().values().all(|group| {
             let is_there =
                 |disk: &_| latest.disk_uuid(*disk).is_some_and(|uuid| disks.by_uuid.contains_key(&uuid));

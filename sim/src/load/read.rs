@@ -213,7 +213,7 @@ impl Worker {
         error: &GetError,
     ) -> Service {
         let Some(taken) = taken else { return self.get_failed(begun, number, asked, need, error) };
-        self.check_get_error(&begun, &key_name(number), asked, need, error);
+        self.check_get_error(&begun, number, asked, need, error);
         let ended = outcome::of_get(error);
         self.failed(begun, outcome::Ended { outcome: Outcome::Read(Some(taken.found)), ..ended }, error)
     }
@@ -226,7 +226,7 @@ impl Worker {
         need: Need<'_>,
         error: &GetError,
     ) -> Service {
-        self.check_get_error(&begun, &key_name(number), asked, need, error);
+        self.check_get_error(&begun, number, asked, need, error);
         let ended = outcome::of_get(error);
         if ended.outcome == Outcome::Read(None) {
             self.gone(number);
@@ -238,11 +238,12 @@ impl Worker {
     fn check_get_error(
         &self,
         begun: &RunningOperation,
-        key: &Key,
+        number: u64,
         asked: Option<&Range<u64>>,
         need: Need<'_>,
         error: &GetError,
     ) {
+        let key = key_name(number);
         match error {
             GetError::Damaged(_) => self.broken(format!("{key}: {error}")),
             GetError::Undecodable { .. } | GetError::DeadlineExceeded { .. } => {

@@ -330,7 +330,7 @@ impl Plan {
     /// Whether the disks have little free space, or a recipe's load is larger than all disks together.
     pub(crate) fn may_fill_disks(&self) -> bool {
         let capacity: u64 = self.racks.iter().flatten().flat_map(|node| &node.disks).sum();
-        self.room.is_some() || self.load.keys.saturating_mul(self.load.size_max) / OF_LARGEST > capacity
+        self.room.is_some() || self.load.live_bytes() > capacity
     }
 
     /// Leaves out the features and classes that cannot meet a `wanted` or a rarer one.
@@ -461,8 +461,7 @@ fn draw_room(
 ) -> Option<RoomPlan> {
     let disks: usize = racks.iter().flatten().map(|node| node.disks.len()).sum();
     let (slots, k) = (u64::from(profile.k + profile.m), u64::from(profile.k).max(1));
-    // Most objects are much smaller than the largest one.
-    let live_bytes = load.keys.saturating_mul(load.size_max) / OF_LARGEST * slots / k;
+    let live_bytes = load.live_bytes() * slots / k;
     let share = live_bytes / u64::try_from(disks).unwrap_or(1).max(1);
     let times = [None, Some(1), Some(1), Some(2)][stream.index(4)]?;
     let segments = stream.between(SEGMENTS_MIN.0, SEGMENTS_MIN.1);
@@ -516,6 +515,11 @@ impl Tunables {
 }
 
 impl Load {
+    /// An estimate of the bytes of all objects. Most objects are much smaller than the largest one.
+    fn live_bytes(&self) -> u64 {
+        self.keys.saturating_mul(self.size_max) / OF_LARGEST
+    }
+
     fn draw(stream: &Stream) -> Self {
         let mut weights = [30, 10, 30, 10, 5, 8, 4, 6, 1];
         for weight in &mut weights {

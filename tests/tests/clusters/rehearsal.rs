@@ -132,7 +132,7 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     add_keys_with_mistakes(cluster);
 }
 
-/// A key that could never work, or whose end no time can hold, is not added silently.
+/// A key for a missing bucket gets a warning, and an expiry that overflows the clock is refused.
 fn add_keys_with_mistakes(cluster: &TestCluster) {
     cluster.run("--tenant dijon s3 key add --days 999999999999").failed_with(&["too large", "--days 0"]);
     let early = cluster.run("--tenant dijon s3 key add --preset backup --bucket missing").ok();

@@ -27,6 +27,8 @@ use crate::world::versions::old_version;
 const BACK_PPM: u32 = 250_000;
 /// A cluster whose daemons all run the newest version can be finalized within this time after the last fault.
 const FINALIZED_WITHIN: Duration = Duration::from_secs(60);
+/// Pause between two steps of an operator who completes the upgrade during the faults.
+const STEP: Duration = Duration::from_millis(300);
 /// Pause between two attempts.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -36,6 +38,8 @@ pub(in super::super) fn upgrade(fault: &Fault<'_>) -> Outcome {
     match fault.draws.below(5) {
         0 => finalize(fault),
         1 => use_new_commands(fault),
+        // A recoding needs the newest level, which single installations hardly ever reach during a storm.
+        2 | 3 if fault.cluster.plan.has(FaultClass::Recode) => complete(fault),
         _ => install(fault),
     }
 }
@@ -64,6 +68,31 @@ fn restart(cluster: &Cluster, process: &Process) {
     if !meta.is_some_and(|meta| meta.stop()) && !node.is_some_and(|node| node.stop()) {
         process.kill(Death::Process, Duration::ZERO);
     }
+}
+
+/// Upgrades all remaining daemons in quick succession, and finalizes as soon as the cluster allows it.
+fn complete(fault: &Fault<'_>) -> Outcome {
+    let outcome = fault.hits(None, || "upgrades the remaining daemons, and finalizes".to_owned());
+    let cluster = fault.cluster.clone();
+    let is_old = |latest: oracle::Metadata| latest.machine.level() < Level::NEWEST;
+    operate(fault.cluster, async move {
+        while !cluster.faults.is_calm() && oracle::latest(&cluster).is_none_or(is_old) {
+            if let Some(process) = outdated(&cluster).first() {
+                process.install(Level::NEWEST);
+                restart(&cluster, process);
+            } else if order::ask(&cluster, Call::FinalizeUpgrade(wire::FinalizeUpgrade {})).await.is_ok() {
+                return;
+            }
+            cluster.world.sleep(STEP).await;
+        }
+    });
+    outcome
+}
+
+fn outdated(cluster: &Cluster) -> Vec<Process> {
+    let mut servers = victims::servers(cluster);
+    servers.retain(|process| process.version() != Level::NEWEST);
+    servers
 }
 
 fn finalize(fault: &Fault<'_>) -> Outcome {
@@ -108,7 +137,7 @@ fn use_new_commands(fault: &Fault<'_>) -> Outcome {
 
 /// Installs the newest version everywhere. This also repairs a downgrade that happened at the moment of finalizing.
 pub(in super::super) fn install_everywhere(cluster: &Cluster) {
-    for process in victims::servers(cluster).iter().filter(|process| process.version() != Level::NEWEST) {
+    for process in &outdated(cluster) {
         process.install(Level::NEWEST);
         restart(cluster, process);
     }
