@@ -11,6 +11,15 @@ groups:
           summary: "{{ $labels.place }}: Some files cannot be read, because too many disks do not answer."
           command: "clusterctl health"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#unreadable"
+      - alert: CadoleUnwritable
+        expr: "max by (code, id, place) (cadole_problem{code=\"UNWRITABLE\"})"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: New files cannot be stored, because too many disks do not answer."
+          command: "clusterctl health"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#unwritable"
       - alert: CadoleMetaSilent
         expr: "max by (code, id, place) (cadole_problem{code=\"META_SILENT\"})"
         for: 5m

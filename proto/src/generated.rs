@@ -4089,6 +4089,9 @@ pub struct GetStatusReply {
     /// Groups that a rebalance would spread more widely.
     #[prost(uint64, tag = "47")]
     pub groups_crowded: u64,
+    /// The profiles in use whose puts fail because too few disks are left. Full disks do not count as missing.
+    #[prost(string, repeated, tag = "50")]
+    pub unwritable_profiles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayStatus {

@@ -12,6 +12,7 @@ use super::service::{LeaderState, ServerState, failed};
 use crate::planning::{capacity, voters};
 use crate::state::cluster::maps::fill_page;
 use crate::state::cluster::status;
+use crate::state::objects::open_put::unwritable_profiles;
 use crate::state::{Error, MetaState, keys};
 
 impl<E: DaemonEnv> ServerState<E> {
@@ -59,6 +60,7 @@ impl<E: DaemonEnv> ServerState<E> {
             members: voters::with_racks(state.map(), self.raft.member_status()),
             breaches: self.raft.breaches(),
             keys: keys::queries::status(state),
+            unwritable_profiles: unwritable_profiles(state),
             ..status::get_status(state, kv)?
         };
         reply.metadata_shortage = self.space.room.lock().shortage();

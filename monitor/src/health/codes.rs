@@ -66,6 +66,9 @@ codes! {
     UNREADABLE, Storage, Critical, "1m", "clusterctl health",
         "Some files cannot be read, because too many disks do not answer.",
         "Certains fichiers sont illisibles, car trop de disques ne répondent pas.";
+    UNWRITABLE, Storage, Critical, "1m", "clusterctl health",
+        "New files cannot be stored, because too many disks do not answer.",
+        "Aucun nouveau fichier ne peut être enregistré, car trop de disques ne répondent pas.";
     META_SILENT, Storage, Critical, "5m", "clusterctl meta ls",
         "One of the servers that keep the list of files does not answer.",
         "Un des serveurs qui tiennent la liste des fichiers ne répond pas.";

@@ -70,6 +70,15 @@ fn redundancy(status: &wire::GetStatusReply, list: &mut List) {
             &after_salvage(status, "start the unresponsive nodes and disks again: the data cannot be reconstructed without them; if they are lost, see \"Data is gone\" in the manual"),
         );
     }
+    if !status.unwritable_profiles.is_empty() {
+        let profiles = status.unwritable_profiles.join(", ");
+        list.add(
+            "UNWRITABLE",
+            Subject::Cluster,
+            format!("too few disks are left for new objects of profile {profiles}"),
+            "start the unresponsive nodes and disks again, or add nodes",
+        );
+    }
 }
 
 /// In the days after a restore of the metadata, a salvage comes before any other advice about lost shards.
@@ -653,6 +662,7 @@ mod tests {
         report.scrub = Some(wire::ScrubReport { contradictions: 1, ..Default::default() });
         (all.groups_unreadable, all.slots_missing, all.slots_rebuilding, all.groups_below_policy) =
             (1, 1, 1, 1);
+        all.unwritable_profiles = vec!["rs-4-2".into()];
         let mut codes = codes(&all);
         assert_eq!(codes[0], "UNREADABLE");
         let mut avoided = status();

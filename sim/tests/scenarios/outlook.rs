@@ -51,6 +51,25 @@ fn forecasts_and_metrics_come_true() {
     }
 }
 
+/// Nodes fail one after another. `UNWRITABLE` appears exactly when puts begin to fail.
+#[test]
+fn health_says_when_puts_fail() {
+    scenario(Plan::bench(5), async |cluster, world| {
+        let (admin, bucket) = (cluster.admin().await.unwrap(), bucket(cluster).await);
+        let mut failures = 0;
+        for node in &cluster.nodes()[..8] {
+            node.process.kill(Death::Power, 9000 * SECOND);
+            world.sleep(30 * SECOND).await;
+            let bytes = bytes::Bytes::from(vec![7; 500_000]);
+            let put = bucket.put(&"large".parse().unwrap(), bytes, client::PutOptions::default()).await;
+            let scrape = Scrape::of(&admin.status().await.unwrap());
+            scrape.expect("problems{code=\"UNWRITABLE\"}", put.is_err().into()).unwrap();
+            failures += u32::from(put.is_err());
+        }
+        assert!((1..8).contains(&failures), "{failures}");
+    });
+}
+
 /// The repair of a node makes as many bytes as `whatif` has said, and the metrics count them down.
 #[test]
 fn the_forecast_of_a_repair_comes_true() {

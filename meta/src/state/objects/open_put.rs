@@ -217,9 +217,25 @@ pub(crate) fn stays_open(then: &StopCheck<'_>, profile: &Profile) -> bool {
         // Substitutes are formed only when no group is healthy. These groups are healthy, but have full disks.
         return false;
     }
-    let enough =
-        |group: &Group| group.slots.iter().filter(|slot| then.takes(slot)).count() >= profile.min_durable();
-    then.can_form(profile) || then.map.groups().len() <= PROBES_MAX && groups().any(enough)
+    then.can_form(profile) || then.map.groups().len() <= PROBES_MAX && has_enough_slots(then, profile)
+}
+
+/// The profiles in use for which [`open_put`] finds no place, even if no disk is full.
+pub(crate) fn unwritable_profiles(state: &MetaState) -> Vec<String> {
+    let map = state.map();
+    let is_serving =
+        |disk: &DiskId| map.disk_health(*disk) != Health::Down && !map.disk_duty(*disk).is_given_up();
+    let serving = map.disks().keys().copied().filter(is_serving).collect();
+    let now = StopCheck { map, serving: &serving, full: &BTreeSet::new() };
+    let used = state.used_profiles().into_iter().filter_map(|id| map.profiles().get(&id));
+    let unwritable = used.filter(|profile| !has_enough_slots(&now, profile) && !now.can_form(profile));
+    unwritable.map(|profile| profile.name().to_string()).collect()
+}
+
+/// Whether some group of the profile can take enough shards for a commit.
+fn has_enough_slots(then: &StopCheck<'_>, profile: &Profile) -> bool {
+    let mut groups = then.map.groups().values().filter(|group| group.profile == profile.id());
+    groups.any(|group| group.slots.iter().filter(|slot| then.takes(slot)).count() >= profile.min_durable())
 }
 
 /// Whether enough slots of the group are on disks with room.
