@@ -193,7 +193,9 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         let stays = |id: &SegmentId| rows.get(id).is_some_and(|row| row.live_bytes > usable / 2);
         let ends = self.sealed.iter().filter(|(id, _)| stays(id));
         let wasted = ends.map(|(_, written_bytes)| usable.saturating_sub(*written_bytes)).sum();
-        self.inner.free_space().set_wasted(wasted);
+        // After a start only the long ends are looked up, so the other segments count as having none.
+        let sampled = rows.keys().filter(|id| stays(id) && **id != self.tail.segment).count();
+        self.inner.free_space().set_wasted(wasted, sampled as u64 * usable);
     }
 
     /// The priority of a step that was requested with priority `asked`. While requests wait for the writer, they wait

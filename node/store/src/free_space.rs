@@ -45,6 +45,8 @@ pub(super) struct FreeSpace {
     reserved_bytes: u64,
     /// Bytes at the ends of segments where no further record fitted.
     wasted_bytes: u64,
+    /// The size of the segments with these ends.
+    sampled_bytes: u64,
     /// Size of the last write that was refused. The disk counts as full until such a write would fit.
     refused_bytes: u64,
     /// Bytes that shards took when the writer found no room for a write that seemed to fit.
@@ -61,6 +63,7 @@ impl FreeSpace {
             segments_possible: 0,
             reserved_bytes: 0,
             wasted_bytes: 0,
+            sampled_bytes: 0,
             refused_bytes: 0,
             full_at_bytes: None,
         };
@@ -94,8 +97,10 @@ impl FreeSpace {
         }
     }
 
-    pub(super) fn set_wasted(&mut self, bytes: u64) {
+    /// Notes the unused ends of sealed segments that hold `sampled_bytes`, the ends included.
+    pub(super) fn set_wasted(&mut self, bytes: u64, sampled_bytes: u64) {
         self.wasted_bytes = bytes;
+        self.sampled_bytes = sampled_bytes;
     }
 
     /// Bytes that the disk may hold: the operator's limit or the capacity of the disk, whichever is less.
@@ -124,18 +129,12 @@ impl FreeSpace {
         all - all / free_share
     }
 
-    /// The bytes at which clients will be refused, if later segments have unused ends like those that hold the `used` bytes.
+    /// The bytes at which clients will be refused, if later segments have unused ends like the sealed ones.
     pub(super) fn expected_usable_bytes(&self, used: u64) -> u64 {
         let usable = self.usable_bytes(Priority::Client);
-        // The end of the open segment is not known yet.
-        let sealed = used.saturating_sub(self.segment_bytes);
         let ends = (u128::from(usable.saturating_sub(used)) * u128::from(self.wasted_bytes))
-            .checked_div(u128::from(sealed) + u128::from(self.wasted_bytes));
-        usable
-            - ends
-                .filter(|_| sealed > self.wasted_bytes)
-                .and_then(|ends| u64::try_from(ends).ok())
-                .unwrap_or(0)
+            .checked_div(self.sampled_bytes.into());
+        usable.saturating_sub(ends.and_then(|ends| u64::try_from(ends).ok()).unwrap_or(0))
     }
 
     /// Whether `incoming` more bytes fit beside `used` bytes.
@@ -185,5 +184,24 @@ impl Drop for Reserved {
     fn drop(&mut self) {
         let mut free_space = self.free_space.lock();
         free_space.reserved_bytes = free_space.reserved_bytes.saturating_sub(self.bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first sealed segment stands for the later ones, however little the open segment holds.
+    #[test]
+    fn one_short_end_predicts_short_ends() {
+        const MIB: u64 = 1 << 20;
+        let space = Space { capacity_bytes: 6400 * MIB, available_bytes: 6400 * MIB };
+        let mut free_space = FreeSpace::new(None, space, 64 * MIB, 0);
+        let empty = free_space.expected_usable_bytes(0);
+        free_space.set_wasted(MIB, 64 * MIB);
+        for used in [63, 66, 100, 126].map(|mebibytes| mebibytes * MIB) {
+            let lost = empty - free_space.expected_usable_bytes(used);
+            assert!((empty / 70..=empty / 60).contains(&lost), "{lost} of {empty} with {used} bytes");
+        }
     }
 }
