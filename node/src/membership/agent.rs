@@ -100,7 +100,7 @@ pub(crate) async fn open_disk<E: DaemonEnv>(node: Arc<Node<E>>, place: usize) {
     node.disks.serve(place, &node.env, cluster, node.options.disk_retry).await;
 }
 
-/// Repeats `attempt` until it succeeds. Only the first failure is logged as a warning.
+/// Repeats `attempt` until it succeeds. It logs at most one warning.
 async fn persist<'a, E: DaemonEnv, T, F>(
     node: &'a Node<E>,
     trouble: &'static str,
@@ -110,10 +110,18 @@ where
     F: Future<Output = Result<T, Failure>> + Send + 'a,
 {
     let mut failures = 0;
+    let mut has_warned = false;
     loop {
         match attempt(node).await {
             Ok(done) => return done,
-            Err(error) if failures == 0 => warn!(%error, trouble, "will be tried again"),
+            // The daemons of a new cluster start in any order.
+            Err(error) if error.code == ErrorCode::NotBootstrapped && failures == 0 => {
+                info!(%error, trouble, "will be tried again");
+            }
+            Err(error) if error.code != ErrorCode::NotBootstrapped && !has_warned => {
+                has_warned = true;
+                warn!(%error, trouble, "will be tried again");
+            }
             Err(error) => debug!(%error, trouble, "will be tried again"),
         }
         node.back_off(failures).await;

@@ -42,7 +42,12 @@ pub(super) async fn recover<D: Disk, K: Kv>(
         Ok(loaded) => (loaded.index, loaded.position),
         Err(problem @ IndexProblem::Storage(_)) => return Err(index_failed(&problem)),
         Err(problem) => {
-            warn!(disk = %identity.disk, %problem, "the index is made anew");
+            // After a swap, the bay still has the index of its earlier disk.
+            if there.is_empty() && matches!(problem, IndexProblem::Foreign { .. }) {
+                info!(disk = %identity.disk, "the new disk gets a new index");
+            } else {
+                warn!(disk = %identity.disk, %problem, "the index is made anew");
+            }
             let index = Index::create(kv, &identity, segment_bytes).map_err(|error| index_failed(&error))?;
             (index, None)
         }

@@ -189,7 +189,15 @@ impl Handshakes {
     ) {
         let work = async {
             let config = self.security.borrow().tls_server.clone();
-            let socket = socket.secure_server(config).await.map_err(|error| error.to_string())?;
+            let socket = match socket.secure_server(config).await {
+                Ok(socket) => socket,
+                // A client that tries several servers drops the slower connections.
+                Err(error) if tcp::is_hang_up(&error) => {
+                    debug!(%address, %error, "the peer has left during the handshake");
+                    return Ok(());
+                }
+                Err(error) => return Err(error.to_string()),
+            };
             let peer = socket.peer()?;
             let Ok(place) = self.accepted.reserve().await else { return Ok(()) };
             debug!(%address, peer = %peer.identity, "connection accepted over TCP");

@@ -156,12 +156,13 @@ impl Driver {
 
 /// Describes the error of a socket for operators.
 fn describe(error: io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
-            "the peer has ended or restarted".to_owned()
-        }
-        _ => error.to_string(),
-    }
+    if is_hang_up(&error) { "the peer has ended or restarted".to_owned() } else { error.to_string() }
+}
+
+/// Whether the peer has closed its socket without a reason.
+pub(in crate::net) fn is_hang_up(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
 }
 
 #[cfg(test)]

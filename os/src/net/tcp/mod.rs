@@ -14,4 +14,5 @@ mod socket;
 mod streams;
 
 pub(super) use connection::{Connection, RecvHalf, SendHalf};
+pub(super) use driver::is_hang_up;
 pub(super) use socket::Socket;
