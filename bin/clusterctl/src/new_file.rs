@@ -52,17 +52,29 @@ impl NewFile {
     ///
     /// When the file system refuses.
     pub(crate) fn finish(self, path: &Path) -> anyhow::Result<Finished> {
-        let directory = parent(path);
         let cannot = || format!("cannot write {}", path.display());
-        self.file.sync_all().with_context(cannot)?;
-        fs::create_dir_all(directory).with_context(cannot)?;
-        match self.part.place(path) {
-            Ok(()) => {}
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(Finished::Exists),
-            Err(error) => return Err(error).with_context(cannot),
-        }
-        File::open(directory).and_then(|directory| directory.sync_all()).with_context(cannot)?;
-        Ok(Finished::Done)
+        fs::create_dir_all(parent(path)).with_context(cannot)?;
+        finished(self.name(path, Part::place)).with_context(cannot)
+    }
+
+    /// A file with this content and mode, in the directory of `path`.
+    fn beside(path: &Path, bytes: &[u8], mode: u32) -> io::Result<Self> {
+        let (mut file, part) = part::create(parent(path), mode)?;
+        file.write_all(bytes)?;
+        Ok(Self { file, part })
+    }
+
+    fn name(self, path: &Path, rename: fn(Part, &Path) -> io::Result<()>) -> io::Result<()> {
+        self.file.sync_all()?;
+        rename(self.part, path)?;
+        File::open(parent(path))?.sync_all()
+    }
+}
+
+fn finished(placed: io::Result<()>) -> io::Result<Finished> {
+    match placed {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(Finished::Exists),
+        placed => placed.map(|()| Finished::Done),
     }
 }
 
@@ -75,12 +87,14 @@ pub(crate) fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<Finished> {
 
 /// Writes a file, in place of an earlier one. A crash leaves the old content or the new one.
 pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
-    let written = part::create(parent(path), mode).and_then(|(mut file, part)| {
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        part.replace(path)
-    });
+    let written = NewFile::beside(path, bytes, mode).and_then(|file| file.name(path, Part::replace));
     written.with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Writes a file that only its owner can read, unless its name is taken. Its directory has to exist.
+pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> anyhow::Result<Finished> {
+    let written = NewFile::beside(path, bytes, 0o600).and_then(|file| file.name(path, Part::place));
+    finished(written).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// The directory that a file is in.

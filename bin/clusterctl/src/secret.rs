@@ -1,16 +1,13 @@
 //! Files with a new secret key.
 
-use std::fs::{File, OpenOptions};
-use std::io::{ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use anyhow::{Context, anyhow};
+use anyhow::ensure;
 use env::Rng;
 use os::rng::OsRng;
 use proto::text::hex;
 
-use crate::new_file::parent;
+use crate::new_file::{self, Finished};
 
 /// Writes 32 random bytes as hexadecimal digits into a new file, which only its owner can read.
 ///
@@ -29,17 +26,10 @@ pub(crate) fn create(file: &Path) -> anyhow::Result<()> {
 ///
 /// As [`create`].
 pub(crate) fn write(file: &Path, text: &str) -> anyhow::Result<()> {
-    let written =
-        OpenOptions::new().write(true).create_new(true).mode(0o600).open(file).and_then(|mut made| {
-            made.write_all(text.as_bytes())?;
-            made.sync_all()?;
-            File::open(parent(file))?.sync_all()
-        });
-    match written {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => Err(anyhow!(
-            "{} exists, and is not overwritten, because secrets may be encrypted with it",
-            file.display()
-        )),
-        written => written.with_context(|| format!("cannot write {}", file.display())),
-    }
+    ensure!(
+        new_file::write_private(file, text.as_bytes())? == Finished::Done,
+        "{} exists, and is not overwritten, because secrets may be encrypted with it",
+        file.display()
+    );
+    Ok(())
 }
