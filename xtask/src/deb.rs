@@ -16,6 +16,7 @@ const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-1");
 const SERVERS: &str = "cadole";
 const CLIENT: &str = "cadole-client";
 const SYMBOLS: &str = "cadole-dbg";
+const MANUAL: &str = "usr/share/doc/cadole";
 
 /// Each program with its package.
 const PROGRAMS: [(&str, &str); 4] =
@@ -33,7 +34,7 @@ const FILES: [(&str, &str); 11] = [
     ("deploy/systemd/tmpfiles.conf", "usr/lib/tmpfiles.d/cadole.conf"),
     ("deploy/prometheus", "usr/share/cadole/prometheus"),
     ("deploy/grafana", "usr/share/cadole/grafana"),
-    ("docs", "usr/share/doc/cadole"),
+    ("docs", MANUAL),
 ];
 
 /// Builds the packages, and prints and returns their paths.
@@ -73,6 +74,24 @@ pub(crate) fn lint(built: &[PathBuf]) -> anyhow::Result<Command> {
     let mut lintian = run::words("lintian --fail-on error");
     lintian.args(built);
     Ok(lintian)
+}
+
+/// The package has no sources, so the manual's links to them become text. `up` leads from `dir` to the top of the repository.
+fn unlink_sources(dir: &Path, up: &str) -> anyhow::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            unlink_sources(&path, &format!("../{up}"))?;
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            let link =
+                format!(r"s|\[([^][]*)\]\({}([^)]*)\)|\1 (`\2` in the source)|g", up.replace('.', r"\."));
+            let definition = format!(r"/^\[[^]]*\]: {}/d", up.replace('.', r"\.").replace('/', r"\/"));
+            run::check(
+                run::words("sed --regexp-extended --in-place").arg(format!("{link};{definition}")).arg(path),
+            )?;
+        }
+    }
+    Ok(())
 }
 
 /// The work directory.
@@ -153,6 +172,7 @@ impl Stage {
         for (from, to) in FILES {
             self.copy(&repository.join(from), SERVERS, to)?;
         }
+        unlink_sources(&self.root(SERVERS).join(MANUAL), "../")?;
         for unit in fs::read_dir(repository.join("deploy/systemd"))? {
             let unit = unit?;
             if let Some(name) = unit.file_name().to_str().filter(|name| name.starts_with("cadole-")) {
