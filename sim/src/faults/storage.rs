@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use placement::SlotState;
 
+use super::stores::restart_after;
 use super::victims;
 use crate::faults::active;
 use crate::faults::fault::{Fault, Outcome};
@@ -17,8 +18,6 @@ const LASTING_MS_MAX: u64 = 20_000;
 /// How often a disk hangs for long, in a million, and the shortest such time.
 const LONG_PPM: u32 = 200_000;
 const LONG_MS_MIN: u64 = 17_000;
-/// How often an operator immediately restarts the node of a disk that refuses writes, in a million.
-const RESTART_PPM: u32 = 500_000;
 /// How often a fault waits for a moving slot, in a million, and the time between its checks.
 const WAITING_PPM: u32 = 300_000;
 const WAITING_STEP: Duration = Duration::from_millis(100);
@@ -45,7 +44,7 @@ pub(super) fn stuck(fault: &Fault<'_>) -> Outcome {
     let lasting = fault.lasting(if fault.draws.chance(LONG_PPM) { LONG_MS_MIN } else { 100 }, LASTING_MS_MAX);
     fault.hits(Some(&disk.host), || format!("{} stuck, for {lasting:?}", disk.path));
     fault.begin_effects(vec![ActiveFault::DiskStuck(disk.clone())], lasting);
-    restart_after(fault, &disk, lasting / 4);
+    restart_after(fault, disk.node, lasting / 4);
     Outcome::Injected
 }
 
@@ -62,7 +61,7 @@ pub(super) fn errors(fault: &Fault<'_>) -> Outcome {
     let Some(disk) = fault.pick(&victims::disks(fault.cluster)) else { return Outcome::Nobody };
     let lasting =
         lasts(fault, &disk, &format!("fails: {rates:?}"), ActiveFault::Disk { disk: disk.clone(), rates });
-    restart_after(fault, &disk, lasting);
+    restart_after(fault, disk.node, lasting);
     Outcome::Injected
 }
 
@@ -119,7 +118,7 @@ pub(super) fn read_only(fault: &Fault<'_>) -> Outcome {
 pub(super) fn away(fault: &Fault<'_>) -> Outcome {
     let Some(disk) = fault.pick(&victims::disks(fault.cluster)) else { return Outcome::Nobody };
     let lasting = lasts(fault, &disk, "away", ActiveFault::DiskAway(disk.clone()));
-    restart_after(fault, &disk, lasting);
+    restart_after(fault, disk.node, lasting);
     Outcome::Injected
 }
 
@@ -128,16 +127,4 @@ fn lasts(fault: &Fault<'_>, disk: &DiskAt, what: &str, effect: ActiveFault) -> D
     fault.hits(Some(&disk.host), || format!("{} {what}, for {lasting:?}", disk.path));
     fault.begin_effects(vec![effect], lasting);
     lasting
-}
-
-/// May restart the node of a failing disk, some time after `lasting`.
-fn restart_after(fault: &Fault<'_>, disk: &DiskAt, lasting: Duration) {
-    if fault.draws.chance(RESTART_PPM) {
-        let (node, wait) = (disk.node, lasting + fault.lasting(100, 5_000));
-        fault.later(wait, move |cluster: &std::sync::Arc<Cluster>| {
-            if let Some(node) = cluster.nodes().iter().find(|other| other.id == node) {
-                node.stop();
-            }
-        });
-    }
 }

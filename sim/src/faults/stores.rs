@@ -17,7 +17,7 @@ use crate::world::cluster::index_of;
 const LASTING_MS_MAX: u64 = 15_000;
 /// How often the store belongs to a node rather than a metadata server, in a million.
 const OF_NODES_PPM: u32 = 400_000;
-/// How often an operator immediately restarts a node after a failure of an index, in a million.
+/// How often an operator restarts a node soon after a failure of a disk or an index, in a million.
 const RESTART_PPM: u32 = 500_000;
 /// Longest time until a node without its index is started again, in milliseconds.
 const REST_MS_MAX: u64 = 8_000;
@@ -101,8 +101,8 @@ fn affect_store(fault: &Fault<'_>, what: &str, effect: impl FnOnce(Host) -> Acti
     outcome
 }
 
-/// Restarts the node of a disk that refuses writes after a failure of its index.
-fn restart_after(fault: &Fault<'_>, node: NodeId, lasting: Duration) {
+/// May restart a node with a failing disk or index, some time after `lasting`.
+pub(super) fn restart_after(fault: &Fault<'_>, node: NodeId, lasting: Duration) {
     if fault.draws.chance(RESTART_PPM) {
         let wait = lasting + fault.lasting(100, 5_000);
         fault.later(wait, move |cluster| {

@@ -24,8 +24,6 @@ pub struct FaultState {
     pub(crate) lost: Mutex<Lost>,
     /// The voters among the metadata servers.
     pub(crate) membership: Mutex<Membership>,
-    /// Extents that lost more shards than the cluster promises to tolerate.
-    pub(crate) beyond: Mutex<BTreeSet<ExtentId>>,
     /// Number of operators with an incomplete operation.
     pub(crate) operators: AtomicU64,
     /// Operators have begun a backup that they keep for the rest of the run.
@@ -133,13 +131,6 @@ impl FaultState {
     /// The number of faults of each class, and of refusals by the fault budget, by name.
     pub fn counts(&self) -> BTreeMap<String, u64> {
         lock(&self.counts).clone()
-    }
-
-    /// Extents that lost more shards than the cluster promises to tolerate. They may be unreadable, but must never
-    /// return wrong bytes. If `k` shards of each stripe remain, they must be repaired. Empty unless the plan goes
-    /// beyond the promises.
-    pub fn beyond(&self) -> BTreeSet<ExtentId> {
-        lock(&self.beyond).clone()
     }
 
     /// Permanently lost disks that have not been replaced, by node and path.

@@ -184,7 +184,8 @@ impl View {
             return Err("the metadata servers have not applied yet what is in their logs".to_owned());
         }
         let allowance = allowance(cluster);
-        let (mut destroyed, mut beyond) = (BTreeMap::new(), BTreeSet::new());
+        let mut destroyed = BTreeMap::new();
+        let mut is_beyond = false;
         for (_, shard) in hit {
             *destroyed.entry((shard.group, shard.extent)).or_insert(0) |= bit(shard.slot);
         }
@@ -194,7 +195,7 @@ impl View {
                 let judged = self.stripe(extent, stripe, |disk, shard| hit.contains(&(disk, *shard)));
                 match judge_stripe(judged, allowance) {
                     Verdict::Covered => {}
-                    Verdict::Beyond => drop(beyond.insert(extent.id)),
+                    Verdict::Beyond => is_beyond = true,
                     Verdict::TooMuch => {
                         return Err(format!("extent {} stripe {stripe}: {judged:?}", extent.id));
                     }
@@ -209,12 +210,12 @@ impl View {
             let all = slots | before.get(&(*group, *extent)).copied().unwrap_or(0);
             match judge_uncommitted(all, profile.slots_needed(), profile.min_durable(), allowance) {
                 Verdict::Covered => {}
-                Verdict::Beyond => drop(beyond.insert(*extent)),
+                Verdict::Beyond => is_beyond = true,
                 Verdict::TooMuch => return Err(format!("extent {extent} is being written: slots {all:#b}")),
             }
         }
         drop(before);
-        remember(cluster, destroyed, beyond);
+        remember(cluster, destroyed, is_beyond);
         Ok(())
     }
 
@@ -329,14 +330,13 @@ fn allowance(cluster: &Cluster) -> u32 {
     if cluster.plan.beyond { BEYOND } else { 0 }
 }
 
-fn remember(cluster: &Cluster, destroyed: BTreeMap<(GroupId, ExtentId), u32>, beyond: BTreeSet<ExtentId>) {
+fn remember(cluster: &Cluster, destroyed: BTreeMap<(GroupId, ExtentId), u32>, is_beyond: bool) {
     let mut past = lock(&cluster.faults.past);
     for (extent, slots) in destroyed {
         *past.entry(extent).or_insert(0) |= slots;
     }
-    if !beyond.is_empty() {
+    if is_beyond {
         cluster.world.probe("more was destroyed than is promised to be harmless");
-        lock(&cluster.faults.beyond).extend(beyond);
     }
 }
 
