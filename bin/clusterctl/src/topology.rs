@@ -1,5 +1,6 @@
 //! `clusterctl node ls`, `disk ls`, `group ls`.
 
+use monitor::summary::served_disks;
 use proto::text::hex;
 use proto::{ShardName, wire};
 use serde_json::{Value, json};
@@ -20,8 +21,7 @@ pub(crate) async fn nodes(session: &Session) -> anyhow::Result<()> {
         |ms: Option<u64>| ms.map_or_else(|| "never".to_owned(), |ms| format!("{:.1} s ago", seconds(ms)));
     let nodes: Vec<(wire::Node, &wire::NodeStatus)> =
         status.nodes.iter().filter_map(|status| Some((status.node.clone()?, status))).collect();
-    let disks =
-        |node: u32| status.disks.iter().filter(|d| d.disk.as_ref().is_some_and(|d| d.node == node)).count();
+    let disks = |node: u32| served_disks(&status).filter(|(disk, _)| disk.node == node).count();
     let health_of =
         |node: &wire::Node| if is_removed(&status, node) { "removed" } else { health(node.health) };
     let is_unconfirmed = |node: &wire::Node| {

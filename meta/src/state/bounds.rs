@@ -15,7 +15,7 @@ const COMMAND_BYTES_MAX: usize = 1 << 20;
 /// Largest command with rows of another cluster. Below level 4, the expiry rules and the CORS rules of a bucket can each fill a
 /// command, and one row has both.
 const COPY_BYTES_MAX: usize = 5 * COMMAND_BYTES_MAX / 2;
-/// The settings of one bucket: tags, expiry rules and CORS rules together.
+/// The settings of one bucket: tags, expiry rules, CORS rules and policy together.
 pub(crate) const SETTINGS_BYTES_MAX: usize = 512 << 10;
 /// The settings of all buckets of a tenant. The command that deletes the tenant copies them into its history.
 pub(crate) const TENANT_SETTINGS_BYTES_MAX: u64 = 32 << 20;
@@ -79,7 +79,7 @@ impl MetaState {
         }
         if after > SETTINGS_BYTES_MAX {
             return Err(invalid(format!(
-                "the tags, expiry rules and CORS rules of bucket {} would have {after} bytes together; at most \
+                "the tags, expiry rules, CORS rules and policy of bucket {} would have {after} bytes together; at most \
                  {SETTINGS_BYTES_MAX} are allowed: use fewer or shorter rules",
                 bucket.name
             )));

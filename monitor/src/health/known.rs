@@ -23,10 +23,9 @@ pub fn not_known(status: &wire::GetStatusReply) -> Vec<String> {
         }
     }
     let unread = named(&unread).map(|disks| {
-        format!(
-            "whether {disks} whole: {} not verified yet, see `clusterctl scrub status`",
-            count(groups, "slot")
-        )
+        // A node counts its unverified slots only once it has learned of them.
+        let slots = if groups == 0 { "slots".to_owned() } else { count(groups, "slot") };
+        format!("whether {disks} whole: {slots} not verified yet, see `clusterctl scrub status`")
     });
     let late = named(&late).map(|disks| {
         format!(

@@ -40,7 +40,11 @@ pub(super) async fn run(arguments: &Arguments, files: &Files) -> anyhow::Result<
         if paths.certificate.exists() {
             Ok(paths)
         } else {
-            issue_into(&authority, holder, CERTIFICATE_DAYS, directory)
+            issue_into(&authority, holder, CERTIFICATE_DAYS, directory).inspect(|_| {
+                if matches!(holder, Identity::Operator(_)) {
+                    say(&format!("{} has a new certificate for {holder}", directory.display()));
+                }
+            })
         }
     };
     own.daemons.iter().try_for_each(|daemon| issue(daemon, &files.certs(daemon)).map(drop))?;

@@ -24,6 +24,8 @@ use crate::{Session, device};
 
 /// The interval between two checks.
 const POLL: Duration = Duration::from_secs(1);
+/// The interval while the node does not answer. Each check then reads the whole map.
+const SILENT_NODE_POLL: Duration = Duration::from_secs(5);
 
 /// Replaces a disk; see the module.
 ///
@@ -41,8 +43,7 @@ pub(crate) async fn replace(
     let (old, of_old) = device::find(&status, disk.0)?;
     let old = old.clone();
     let (proof, options) = (options.prepare(&admin).await?, &options.task);
-    let node = status.nodes.iter().flat_map(|status| &status.node).find(|node| node.id == old.node);
-    let mut bay = pin!(report_bay(session, &admin, &old, node.map_or("", |node| &node.address)));
+    let mut bay = pin!(report_bay(session, &admin, &old));
     let (mut task, mut is_new) = (None, false);
     if old.duty() != Duty::Retired {
         session.say(&steps(&old, new.is_some()));
@@ -166,17 +167,23 @@ async fn wait_for_new(
 
 /// Prints each change in the bay of the old disk. That matters during step 1, too: if no other disk can take the slots, that step
 /// ends only after the swap.
-async fn report_bay(session: &Session, admin: &Admin<Host>, old: &wire::Disk, address: &str) -> Infallible {
+async fn report_bay(session: &Session, admin: &Admin<Host>, old: &wire::Disk) -> Infallible {
     let mut printed = None;
+    // The node may restart at another address, so the map is read again once the node stops answering.
     loop {
-        if let Ok(info) = admin.node_info(address, NodeId(old.node)).await
-            && let Some(state) = state_of_bay(&info.disks, &old.name)
-            && printed.as_ref() != Some(&state)
-        {
-            session.say(&format!("{} of node {}: {state}", old.name, old.node));
-            printed = Some(state);
+        let nodes = admin.map().await.map(|map| map.nodes).unwrap_or_default();
+        if let Some(node) = nodes.iter().find(|node| node.id == old.node) {
+            while let Ok(info) = admin.node_info(&node.address, NodeId(old.node)).await {
+                if let Some(state) = state_of_bay(&info.disks, &old.name)
+                    && printed.as_ref() != Some(&state)
+                {
+                    session.say(&format!("{} of node {}: {state}", old.name, old.node));
+                    printed = Some(state);
+                }
+                tokio::time::sleep(POLL).await;
+            }
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(SILENT_NODE_POLL).await;
     }
 }
 
