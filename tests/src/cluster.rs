@@ -402,11 +402,10 @@ impl TestCluster {
 impl Drop for TestCluster {
     fn drop(&mut self) {
         let children = std::mem::take(&mut *self.children());
-        for (name, mut child) in children {
+        for mut child in children.into_values() {
             // This fails if the process has already ended.
             let _ = child.kill();
             let _ = child.wait();
-            let _ = std::fs::remove_file(self.path().join(name).join("pid"));
         }
         // A daemon that `cadoled dev start` has started is no child of the test.
         for home in std::fs::read_dir(self.path()).into_iter().flatten().flatten() {
