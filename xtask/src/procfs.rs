@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use rustix::process::Pid;
+
 /// User and system time of a process so far, in seconds. `None` if the process is not running.
 pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
     seconds(&pid.to_string(), 14)
@@ -25,6 +27,17 @@ pub(crate) fn resident_bytes_max(pid: u32) -> Option<u64> {
 /// The bytes that a process has read from and written to devices. `None` if the process is not running.
 pub(crate) fn io_bytes(pid: u32) -> Option<(u64, u64)> {
     Some((number(pid, "io", "read_bytes")?, number(pid, "io", "write_bytes")?))
+}
+
+/// The processes that were started with this environment variable.
+pub(crate) fn with_variable(name: &str, value: &str) -> Vec<Pid> {
+    let variable = format!("{name}={value}");
+    let marked = |entry: fs::DirEntry| {
+        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+        let all = fs::read(entry.path().join("environ")).ok()?;
+        all.split(|byte| *byte == 0).any(|one| one == variable.as_bytes()).then_some(pid)
+    };
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(marked).collect()
 }
 
 /// The value in the first line `KEY: VALUE` with this key, in a file below `/proc`.

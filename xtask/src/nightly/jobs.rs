@@ -13,7 +13,7 @@ use crate::test::Selection;
 use crate::{chaos, deb, rocksdb, run};
 
 /// Tests that run with more cases: the name, the number of such jobs, filters as for `cargo xtask test`, and variables.
-const MORE_CASES: [(&str, u32, &str, &str); 16] = [
+const MORE_CASES: [(&str, u32, &str, &str); 17] = [
     ("store-histories", 5, "node/store/src/model::histories_keep", "CADOLE_LOG_HISTORIES=1000"),
     ("store-short-histories", 1, "node/store/src/model::short_histories", "CADOLE_LOG_STEPS=3"),
     ("store-parsers", 1, "node/store/src/fuzzing", "CADOLE_HOSTILE_CASES=20000"),
@@ -24,7 +24,8 @@ const MORE_CASES: [(&str, u32, &str, &str); 16] = [
     ("cluster-kills", 1, "chaos::everything_is_killed", "CADOLE_CLUSTER_KILLS=20"),
     ("node-pairs", 1, "chaos::any_two_nodes", "CADOLE_NODE_PAIRS=15"),
     ("tenant-restores", 1, "meta/src/state/tests/restores.rs", "CADOLE_RESTORES=100"),
-    ("metadata-restores", 1, "sim/tests/scenarios/restores.rs", "CADOLE_RESTORES=100"),
+    ("metadata-restores", 1, "sim/tests/scenarios/restores.rs::a_backup", "CADOLE_RESTORES=100"),
+    ("last-servers", 1, "sim/tests/scenarios/restores.rs::the_last_server", "CADOLE_RESTORES=100"),
     ("key-storms", 1, "sim/tests/scenarios/keys/storms.rs", "CADOLE_KEY_SEEDS=40"),
     ("import-storms", 1, "sim/tests/scenarios/import.rs", "CADOLE_IMPORT_SEEDS=40"),
     ("s3-listings", 4, "tests/s3/listings.py", "CADOLE_LISTING_CASES=50"),

@@ -12,8 +12,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use clap::{Args, value_parser};
+use rustix::process::{Signal, kill_process};
 
-use crate::{cache, run, sim};
+use crate::{cache, procfs, run, sim};
 use jobs::Job;
 use records::Records;
 
@@ -21,6 +22,8 @@ use records::Records;
 const JOB_MINUTES_MAX: u64 = 10;
 /// The exit status of `timeout` after it has ended its command.
 const TIMED_OUT: i32 = 124;
+/// All processes of a job inherit this variable.
+const MARK: &str = "NIGHTLY_JOB";
 /// The lines of a failed job's log that are printed.
 const LINES_SHOWN: usize = 30;
 
@@ -103,9 +106,16 @@ fn run_within(command: &Command, limit: Duration, log: &Path) -> anyhow::Result<
     limited.args(["--foreground", "--kill-after=60", &limit.as_secs_f64().to_string()]);
     limited.arg(command.get_program()).args(command.get_args());
     limited.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    let mark = std::process::id().to_string();
+    limited.env(MARK, &mark);
     let output = File::create(log).with_context(|| format!("cannot write {}", log.display()))?;
     let began = Instant::now();
     let status = limited.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output).status()?;
+    // The daemons of an aborted test have their own process groups, and would slow all later jobs.
+    for pid in procfs::with_variable(MARK, &mark) {
+        // This fails if the process has ended meanwhile.
+        let _ = kill_process(pid, Signal::KILL);
+    }
     ensure!(
         status.code() != Some(TIMED_OUT),
         "it hangs or is too long, and was ended after {} s",
@@ -121,7 +131,7 @@ fn run_within(command: &Command, limit: Duration, log: &Path) -> anyhow::Result<
 mod tests {
     use super::*;
 
-    /// A job gets its variables, a failure shows the end of the log, and a job that hangs is ended.
+    /// A job gets its variables, a failure shows the end of the log, a job that hangs is ended, and no process outlives its job.
     #[test]
     fn jobs_pass_fail_or_are_ended() {
         let log = tempfile::NamedTempFile::new().expect("a file");
@@ -133,5 +143,10 @@ mod tests {
         assert!(outcome("true", 60_000).is_ok());
         assert_eq!(outcome("echo $WORD >&2; exit 3", 60_000), Err("exit status: 3\nbroken".to_owned()));
         assert!(outcome("exec sleep 600", 50).expect_err("ended").contains("hangs"));
+        // A daemon holds this lock for as long as it runs.
+        let lock = tempfile::NamedTempFile::new().expect("a file");
+        let daemon = format!("exec 9>{}; flock 9; setsid sleep 600 & sleep 1", lock.path().display());
+        assert!(outcome(&daemon, 60_000).is_ok());
+        run::check(run::words("flock --wait 60").arg(lock.path()).arg("true")).expect("the daemon has ended");
     }
 }
