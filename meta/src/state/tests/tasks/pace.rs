@@ -72,10 +72,16 @@ fn who_stands_still_says_why() {
     assert!(heal(&mut cluster, &conditions(), &ALL[..3]) > 0);
     let (mut pace, mut second) = (Pace::default(), 0);
     let mut stuck = |cluster: &Cluster, full: &[u32]| {
-        second += 10;
-        let now = Monotonic::new(Duration::from_secs(second));
         let full = DiskConditions { fills: closed(full), ..conditions() };
-        pace.note(now, &cluster.state, &reports(cluster, 0), &full);
+        for _ in 0..2 {
+            second += 10;
+            pace.note(
+                Monotonic::new(Duration::from_secs(second)),
+                &cluster.state,
+                &reports(cluster, 0),
+                &full,
+            );
+        }
         pace.all().into_iter().map(|pace| pace.stuck).collect::<String>()
     };
     let reason = stuck(&cluster, &[]);
@@ -86,6 +92,24 @@ fn who_stands_still_says_why() {
     assert_eq!(stuck(&cluster, &[7]), "");
     one_round(&mut cluster);
     assert_eq!(stuck(&cluster, &[7, 8]), "", "some are under way");
+}
+
+/// A drain waits for a disk that is down. The slots of a failed one are rebuilt at once, so its task never stands still.
+#[test]
+fn only_a_drain_waits_for_a_dead_disk() {
+    for kind in [TaskKind::DrainDisk, TaskKind::FailDisk] {
+        let mut cluster = Cluster::with_racks(6);
+        begun(&mut cluster, kind, 0, 9);
+        cluster.set_node(5, Health::Down);
+        let mut pace = Pace::default();
+        let is_stuck = [0, 10].map(|second| {
+            let now = Monotonic::new(Duration::from_secs(second));
+            pace.note(now, &cluster.state, &reports(&cluster, 0), &conditions());
+            one_round(&mut cluster);
+            pace.all().iter().any(|pace| !pace.stuck.is_empty())
+        });
+        assert_eq!(is_stuck, [false, kind == TaskKind::DrainDisk], "{kind:?}");
+    }
 }
 
 /// The drained disk has no slot left, but keeps shards while their slot moves on.
