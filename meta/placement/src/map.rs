@@ -261,6 +261,11 @@ impl ClusterMap {
             && self.disk_health(disk.id) == Health::Up
     }
 
+    /// Whether the disk is down, failed or retired. A suspect disk may still answer.
+    pub fn is_unavailable(&self, disk: DiskId) -> bool {
+        self.disk_health(disk) == Health::Down || self.disk_duty(disk).is_given_up()
+    }
+
     /// Whether new data may be written to the disk's slots.
     pub(crate) fn is_writable(&self, disk: DiskId) -> bool {
         self.disk_health(disk) == Health::Up && !self.disk_duty(disk).is_given_up()

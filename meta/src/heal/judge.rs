@@ -42,7 +42,7 @@ fn failing(state: &MetaState, now: Timestamp, conditions: &DiskConditions) -> Op
     };
     let disk = map.disks().values().find(harms)?;
     let in_use = |disk: &&Disk| map.groups_on(disk.id).next().is_some();
-    let gone = |disk: &&Disk| disk.duty.is_given_up() || map.disk_health(disk.id) == Health::Down;
+    let gone = |disk: &&Disk| map.is_unavailable(disk.id);
     let gone = map.disks().values().filter(gone).filter(in_use).count().saturating_add(1);
     let disks = map.disks().values().filter(|disk| disk.duty != AdminState::Retired).count();
     if gone.saturating_mul(100) > disks.saturating_mul(usize::from(conditions.share_max_percent)) {

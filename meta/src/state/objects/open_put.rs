@@ -223,9 +223,7 @@ pub(crate) fn stays_open(then: &StopCheck<'_>, profile: &Profile) -> bool {
 /// The profiles in use for which [`open_put`] finds no place, even if no disk is full.
 pub(crate) fn unwritable_profiles(state: &MetaState) -> Vec<String> {
     let map = state.map();
-    let is_serving =
-        |disk: &DiskId| map.disk_health(*disk) != Health::Down && !map.disk_duty(*disk).is_given_up();
-    let serving = map.disks().keys().copied().filter(is_serving).collect();
+    let serving = map.disks().keys().copied().filter(|disk| !map.is_unavailable(*disk)).collect();
     let now = StopCheck { map, serving: &serving, full: &BTreeSet::new() };
     let used = state.used_profiles().into_iter().filter_map(|id| map.profiles().get(&id));
     let unwritable = used.filter(|profile| !has_enough_slots(&now, profile) && !now.can_form(profile));
@@ -253,8 +251,7 @@ fn good_enough<'a>(state: &'a MetaState, profile: &Profile, spread: u64) -> Vec<
     let start = GroupId(u32::try_from(spread % ids).unwrap_or_default());
     let mut best = Vec::new();
     for (_, group) in all.range(start..).chain(all.range(..start)).take(PROBES_MAX) {
-        let is_lost = |disk| map.disk_health(disk) == Health::Down || map.disk_duty(disk).is_given_up();
-        let lost = group.slots.iter().filter(|slot| is_lost(slot.disk)).count();
+        let lost = group.slots.iter().filter(|slot| map.is_unavailable(slot.disk)).count();
         let is_suspect = |slot: &&Slot| map.disk_health(slot.disk) == Health::Suspect;
         let avoided = lost + group.slots.iter().filter(is_suspect).count();
         let enough = profile.slots().saturating_sub(lost) >= profile.min_durable();
