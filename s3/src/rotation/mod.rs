@@ -8,6 +8,7 @@
 //! The file and the cluster hold all progress. Each function may be cancelled at any time, and called again.
 //! [`Rotation`] has the order of the steps, and their guards.
 
+mod erasure;
 mod sealed;
 mod sequence;
 
@@ -25,6 +26,7 @@ use crate::ring::{KeyRing, from_level_3};
 use crate::seal::KeyId;
 use crate::sealer::Sealer;
 
+pub use erasure::{ErasureStage, wrapping_keys};
 pub use sealed::Sealed;
 pub use sequence::{Operator, Progress, Rotation, RotationError, Start};
 

@@ -1,14 +1,13 @@
 //! `clusterctl tenant erase`. Its first run requests the removal of the tenant's keys. After the approval, the same command rotates
 //! the sealing key. From then on, it reports the sealing keys that still have to be destroyed.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context, bail, ensure};
 use client::Cluster;
 use os::Host;
 use proto::wire::change_request::Change;
 use proto::wire::{self, Sealing, TenantKey, TenantKeys};
 use proto::{ErrorCode, Failure, TenantName};
+use s3::rotation::{ErasureStage, wrapping_keys};
 use s3::{KeyId, TENANT_KEY_TTL};
 use serde_json::{Value, json};
 
@@ -124,13 +123,12 @@ impl Plan {
         Ok(Self { row, sealing, census })
     }
 
-    /// The sealing keys that open the tenant's keys in backups, vaults and exports.
-    fn sealing_keys(&self) -> BTreeSet<u64> {
-        self.row.keys.iter().chain(&self.row.erased).flat_map(|key| key.wrapped_by.iter().copied()).collect()
+    fn sealing_keys(&self) -> Vec<String> {
+        names(wrapping_keys(&self.row))
     }
 
-    fn needs_rotation(&self, file: &KeyFile) -> bool {
-        self.sealing_keys().into_iter().any(|id| id == self.sealing.current || file.ring.has_active(id))
+    fn stage(&self, file: &KeyFile) -> ErasureStage {
+        ErasureStage::of(&self.row, &self.sealing, &file.ring)
     }
 
     /// The plan that both operators read before they sign.
@@ -152,7 +150,7 @@ impl Plan {
             self.exceptions(),
             labelled("at once", &format!("the approval removes the keys; within {seconds} s, gateways begin no more reads with them")),
             labelled("then", "this command, typed again, rotates the sealing key"),
-            labelled("final", &format!("when you have destroyed all copies of these sealing keys: {}", names(self.sealing_keys()).join(", "))),
+            labelled("final", &format!("when you have destroyed all copies of these sealing keys: {}", self.sealing_keys().join(", "))),
             labelled("", &format!("backups and recovery points of other tenants need them for {RETIRED_KEPT_DAYS} days after the rotation")),
             labelled("undo", &format!("until then, from an earlier backup or the vault: clusterctl tenant erase {name} --undo")),
         ]
@@ -184,7 +182,7 @@ impl Plan {
             [&self.row.keys, &self.row.erased].map(|keys| names(keys.iter().map(|key| key.id)));
         json!({
             "tenant": self.row.tenant, "stage": stage, "keys": keys, "erased_keys": erased, "versions": self.census.to_json(),
-            "sealing_keys": names(self.sealing_keys()),
+            "sealing_keys": self.sealing_keys(),
         })
     }
 }
@@ -245,7 +243,7 @@ async fn go_on(
     let whose = owner(&plan.row);
     // The key of a rotation that was under way may have wrapped the erased key, too. A second rotation then follows.
     for _ in 0..2 {
-        if plan.needs_rotation(&file) && !arguments.dry_run {
+        if plan.stage(&file) == ErasureStage::NeedsRotation && !arguments.dry_run {
             note(&format!(
                 "the keys of {whose} are removed; the sealing key that has wrapped them has to be replaced"
             ));
@@ -258,7 +256,7 @@ async fn go_on(
     Ok(())
 }
 
-/// The cluster's sealing key file. A foreign file lacks all sealing keys, so each erasure would look final with it.
+/// The configured sealing key file, if it belongs to this cluster.
 async fn key_file(session: &Session, cluster: &Cluster<Host>) -> anyhow::Result<KeyFile> {
     let file = KeyFile::configured(session)?;
     s3::rotation::Sealed::read(cluster).await?.check_is_known(&file.ring, &file.name())?;
@@ -286,34 +284,38 @@ fn state(plan: &Plan, file: &KeyFile, rotation: &str) -> State {
         ),
         plan.exceptions(),
     ];
-    let left: Vec<_> = plan.sealing_keys().into_iter().filter(|id| file.ring.has(*id)).map(KeyId).collect();
-    let stage = if plan.needs_rotation(file) {
-        lines.push(labelled("not final", &format!("the sealing key has to be rotated: {rotation}")));
-        "keys_removed"
-    } else if left.is_empty() {
-        let (keys, path) = (names(plan.sealing_keys()).join(", "), file.path.display());
-        lines.push(labelled(
-            "final",
-            &format!("if no other copy of these sealing keys exists: {keys}; only {path} was checked"),
-        ));
-        "sealing_keys_removed"
-    } else {
-        lines.push(labelled(
-            "not final",
-            "retired sealing keys still open the tenant's keys in backups, the vault and exports",
-        ));
-        lines.push(labelled(
-            "now",
-            "copy the sealing key file to all gateways, operators and safes, and back up the metadata",
-        ));
-        for id in left {
-            let from = file
-                .retired_ms(id)
-                .map(|ms| format!("from {}: ", time(ms + RETIRED_KEPT_MS)))
-                .unwrap_or_default();
-            lines.push(labelled("later", &format!("{from}clusterctl s3 sealing-key rm {id}")));
+    let stage = match plan.stage(file) {
+        ErasureStage::NeedsRotation => {
+            lines.push(labelled("not final", &format!("the sealing key has to be rotated: {rotation}")));
+            "keys_removed"
         }
-        "rotated"
+        ErasureStage::SealingKeysRemoved => {
+            let keys = plan.sealing_keys().join(", ");
+            let path = file.path.display();
+            lines.push(labelled(
+                "final",
+                &format!("if no other copy of these sealing keys exists: {keys}; only {path} was checked"),
+            ));
+            "sealing_keys_removed"
+        }
+        ErasureStage::Rotated(left) => {
+            lines.push(labelled(
+                "not final",
+                "retired sealing keys still open the tenant's keys in backups, the vault and exports",
+            ));
+            lines.push(labelled(
+                "now",
+                "copy the sealing key file to all gateways, operators and safes, and back up the metadata",
+            ));
+            for id in left {
+                let from = file
+                    .retired_ms(id)
+                    .map(|ms| format!("from {}: ", time(ms + RETIRED_KEPT_MS)))
+                    .unwrap_or_default();
+                lines.push(labelled("later", &format!("{from}clusterctl s3 sealing-key rm {id}")));
+            }
+            "rotated"
+        }
     };
     let mut value = plan.to_json(stage);
     value["erased_ms"] = erased_ms.into();

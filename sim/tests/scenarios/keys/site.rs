@@ -96,6 +96,16 @@ impl Site {
         }
         Ok(())
     }
+
+    /// The stage that `clusterctl tenant erase` would report with this file. It waits for a leader.
+    pub(super) async fn erasure(&self, tenant: &str, ring: &KeyRing) -> rotation::ErasureStage {
+        loop {
+            if let Ok(reply) = self.alice.tenant_keys(&tenant.parse().unwrap()).await {
+                return rotation::ErasureStage::of(&reply.keys.unwrap(), &reply.sealing.unwrap(), ring);
+            }
+            self.cluster.world.sleep(Duration::from_secs(1)).await;
+        }
+    }
 }
 
 /// An encrypted object. Its number decides its key, its bytes, its kind of encryption, and whether it has parts.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::{join3, select};
 use s3::cipher::is_authenticated;
+use s3::rotation::ErasureStage;
 use s3::{Code, Gateway, KeyRing, TENANT_KEY_TTL};
 use sim::faults;
 use sim::load::gateway::rotation::{self, interrupted};
@@ -66,6 +67,7 @@ fn run(seed: u64) -> bool {
             }
             interrupted(world, &draws, async || Ok(site.erase(ERASED).await?)).await.unwrap();
             erased_in_storm = !is_calm.get();
+            assert_eq!(site.erasure(ERASED, &ring).await, ErasureStage::NeedsRotation);
             while !is_over.get() {
                 rotate(&site, &gateways, &mut ring, &draws).await;
                 is_over.set(is_calm.get());
@@ -79,9 +81,11 @@ fn run(seed: u64) -> bool {
         );
         assert!(stored.len() >= 5);
 
+        assert!(matches!(site.erasure(ERASED, &ring).await, ErasureStage::Rotated(_)));
         for key in ring.clone().keys().iter().filter(|key| key.is_retired && !key.is_legacy) {
             ring.remove(key.id).unwrap();
         }
+        assert_eq!(site.erasure(ERASED, &ring).await, ErasureStage::SealingKeysRemoved);
         world.sleep(TENANT_KEY_TTL).await;
         let fresh = site.gateway("s3-3", &ring).await;
         for (object, is_erased) in stored.into_iter().chain([(doomed, true)]) {
