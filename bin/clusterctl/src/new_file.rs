@@ -54,7 +54,7 @@ impl NewFile {
     pub(crate) fn finish(self, path: &Path) -> anyhow::Result<Finished> {
         let cannot = || format!("cannot write {}", path.display());
         fs::create_dir_all(parent(path)).with_context(cannot)?;
-        finished(self.name(path, Part::place)).with_context(cannot)
+        allow_taken_name(self.rename_durably(path, Part::place)).with_context(cannot)
     }
 
     /// A file with this content and mode, in the directory of `path`.
@@ -64,14 +64,14 @@ impl NewFile {
         Ok(Self { file, part })
     }
 
-    fn name(self, path: &Path, rename: fn(Part, &Path) -> io::Result<()>) -> io::Result<()> {
+    fn rename_durably(self, path: &Path, rename: fn(Part, &Path) -> io::Result<()>) -> io::Result<()> {
         self.file.sync_all()?;
         rename(self.part, path)?;
         File::open(parent(path))?.sync_all()
     }
 }
 
-fn finished(placed: io::Result<()>) -> io::Result<Finished> {
+fn allow_taken_name(placed: io::Result<()>) -> io::Result<Finished> {
     match placed {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(Finished::Exists),
         placed => placed.map(|()| Finished::Done),
@@ -87,14 +87,15 @@ pub(crate) fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<Finished> {
 
 /// Writes a file, in place of an earlier one. A crash leaves the old content or the new one.
 pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
-    let written = NewFile::beside(path, bytes, mode).and_then(|file| file.name(path, Part::replace));
+    let written =
+        NewFile::beside(path, bytes, mode).and_then(|file| file.rename_durably(path, Part::replace));
     written.with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Writes a file that only its owner can read, unless its name is taken. Its directory has to exist.
 pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> anyhow::Result<Finished> {
-    let written = NewFile::beside(path, bytes, 0o600).and_then(|file| file.name(path, Part::place));
-    finished(written).with_context(|| format!("cannot write {}", path.display()))
+    let written = NewFile::beside(path, bytes, 0o600).and_then(|file| file.rename_durably(path, Part::place));
+    allow_taken_name(written).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// The directory that a file is in.

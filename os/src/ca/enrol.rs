@@ -132,13 +132,10 @@ fn install(
     pem: &str,
     fits: impl Fn(&Certificate) -> bool,
 ) -> Result<(), AuthorityError> {
-    let trial = CredentialPaths {
-        certificate: write_temporary(&paths.certificate, pem.as_bytes(), CERTIFICATE_MODE)?,
-        ..paths.clone()
-    };
-    let loaded = trial.credentials();
-    fs::remove_file(&trial.certificate).map_err(|error| io_error(&trial.certificate, error))?;
-    if !fits(loaded.map_err(|error| remote(address, error))?.certificate()) {
+    let file = write_temporary(&paths.certificate, pem.as_bytes(), CERTIFICATE_MODE)
+        .map_err(|error| io_error(&paths.certificate, error))?;
+    let trial = CredentialPaths { certificate: file.path().to_owned(), ..paths.clone() };
+    if !fits(trial.credentials().map_err(|error| remote(address, error))?.certificate()) {
         return Err(remote(address, "it has sent another certificate"));
     }
     replace(&paths.certificate, pem.as_bytes(), CERTIFICATE_MODE)

@@ -13,9 +13,9 @@ mod serve;
 pub use enrol::{Token, join, renew};
 pub use serve::serve;
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -27,6 +27,7 @@ use rcgen::{
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use tempfile::{NamedTempFile, PersistError};
 use time::OffsetDateTime;
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
@@ -383,15 +384,12 @@ fn read(path: &Path) -> Result<String, AuthorityError> {
 
 /// Writes a file that does not exist yet. The file appears as a whole, and no existing file is replaced.
 fn write_new(path: &Path, bytes: &[u8], mode: u32) -> Result<(), AuthorityError> {
-    let temporary = write_temporary(path, bytes, mode)?;
-    let linked = fs::hard_link(&temporary, path);
-    let removed = fs::remove_file(&temporary);
-    linked.map_err(|error| match error.kind() {
-        io::ErrorKind::AlreadyExists => AuthorityError::Exists { path: path.to_owned() },
-        _ => io_error(path, error),
-    })?;
-    removed.map_err(|error| io_error(&temporary, error))?;
-    sync_directory(path)
+    write_durably(path, bytes, mode, |file| file.persist_noclobber(path)).map_err(|error| {
+        match error.kind() {
+            io::ErrorKind::AlreadyExists => AuthorityError::Exists { path: path.to_owned() },
+            _ => io_error(path, error),
+        }
+    })
 }
 
 /// Writes a file, or replaces it as a whole.
@@ -400,29 +398,31 @@ fn write_new(path: &Path, bytes: &[u8], mode: u32) -> Result<(), AuthorityError>
 ///
 /// When the file cannot be written.
 pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), AuthorityError> {
-    let temporary = write_temporary(path, bytes, mode)?;
-    fs::rename(&temporary, path).map_err(|error| io_error(path, error))?;
-    sync_directory(path)
+    write_durably(path, bytes, mode, |file| file.persist(path)).map_err(|error| io_error(path, error))
 }
 
-fn write_temporary(path: &Path, bytes: &[u8], mode: u32) -> Result<PathBuf, AuthorityError> {
-    let temporary = path.with_extension(format!("tmp-{:016x}", OsRng::new().u64()));
-    let write = || {
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_all()
-    };
-    write().map_err(|error| {
-        // Only the first error matters, so this error is ignored.
-        let _ = fs::remove_file(&temporary);
-        io_error(&temporary, error)
-    })?;
-    Ok(temporary)
+fn write_durably(
+    path: &Path,
+    bytes: &[u8],
+    mode: u32,
+    rename: impl FnOnce(NamedTempFile) -> Result<File, PersistError>,
+) -> io::Result<()> {
+    let file = write_temporary(path, bytes, mode)?;
+    file.as_file().sync_all()?;
+    rename(file)?;
+    File::open(directory_of(path))?.sync_all()
 }
 
-fn sync_directory(path: &Path) -> Result<(), AuthorityError> {
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(directory).and_then(|file| file.sync_all()).map_err(|error| io_error(directory, error))
+/// A file beside `path`, which is removed when it is dropped.
+fn write_temporary(path: &Path, bytes: &[u8], mode: u32) -> io::Result<NamedTempFile> {
+    let mut file =
+        tempfile::Builder::new().permissions(Permissions::from_mode(mode)).tempfile_in(directory_of(path))?;
+    file.write_all(bytes)?;
+    Ok(file)
+}
+
+fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 fn io_error(path: &Path, error: io::Error) -> AuthorityError {

@@ -1,8 +1,8 @@
 //! The sealing key file. It is replaced in one step, and no copy of it is left behind, since an erasure has to find all copies.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
@@ -11,6 +11,7 @@ use proto::wire::TenantKeys;
 use s3::{KeyId, KeyRing};
 
 use crate::Session;
+use crate::new_file::parent;
 use crate::protect::parse_time;
 
 /// The content of a sealing key file.
@@ -78,7 +79,7 @@ impl KeyFile {
         KeyRing::parse(&text)?;
         let write = || {
             let path = self.path.canonicalize()?;
-            let directory = File::open(path.parent().unwrap_or(&path))?;
+            let directory = File::open(parent(&path))?;
             let old = File::open(&path)?;
             old.try_lock().context("another command is changing it")?;
             ensure!(os::text::read(&path)? == self.stored, "it has changed meanwhile, so repeat the command");
@@ -101,18 +102,17 @@ fn retirement_comment(id: KeyId) -> String {
 
 /// Keeps the owner and the mode. The temporary name is fixed, so the next call removes the file of a killed one.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let (old, temporary) = (path.metadata()?, path.with_added_extension("cadole-new"));
+    let old = path.metadata()?;
+    let temporary = path.with_added_extension("cadole-new");
     fs::remove_file(&temporary)
         .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
-    let mut new = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    let mut write = || {
-        fchown(&new, Some(old.uid()), Some(old.gid()))?;
-        new.set_permissions(old.permissions())?;
-        new.write_all(text.as_bytes())?;
-        new.sync_all()?;
-        fs::rename(&temporary, path)
-    };
-    write().inspect_err(|_| drop(fs::remove_file(&temporary)))
+    let name = temporary.file_name().unwrap_or_default();
+    let mut new = tempfile::Builder::new().prefix(name).rand_bytes(0).tempfile_in(parent(path))?;
+    fchown(&new, Some(old.uid()), Some(old.gid()))?;
+    new.as_file().set_permissions(old.permissions())?;
+    new.write_all(text.as_bytes())?;
+    new.as_file().sync_all()?;
+    Ok(new.persist(path).map(drop)?)
 }
 
 /// The flag of the commands that read old data, and can do a part of their work without any key.
