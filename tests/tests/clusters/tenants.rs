@@ -50,7 +50,7 @@ async fn verify(cluster: &TestCluster) {
     assert_eq!((&report["intact"], keys(&report, "unchecked")), (&json!(1), vec!["own-key"]), "{report}");
 
     let spoilt = copy("raced", |encryption| encryption.salts[1] ^= 1).await;
-    copy("raced", |_| ()).await;
+    let newest = copy("raced", |_| ()).await;
     copy("foreign", |encryption| encryption.sealed_key = "other".into()).await;
     cluster
         .run(&format!("s3 verify {}", bucket.name()))
@@ -59,6 +59,23 @@ async fn verify(cluster: &TestCluster) {
     assert_eq!([keys(&report, "spoilt"), keys(&report, "unreadable")], [["raced"], ["foreign"]], "{report}");
     assert_eq!(report["spoilt"][0]["version_id"], spoilt);
     cluster.run("s3 verify absent").failed_with(&["no bucket absent"]);
+    let name = format!("{}/{}", bucket.tenant(), bucket.name());
+    resume(cluster, &name, u64::from_str_radix(&newest, 16).expect("a version"));
+}
+
+/// A check that was interrupted between two versions of `raced` reads only the older one, and keeps its earlier results.
+fn resume(cluster: &TestCluster, bucket: &str, version: u64) {
+    let file = cluster.path().join("progress");
+    let finding = json!({ "tenant": "t", "bucket": "b", "key": "earlier", "version_id": "null", "verdict": { "unreadable": "why" } });
+    let golden = json!({
+        "format": 1, "subject": ["s3 verify", cluster.json("status")["cluster_id"], null, null],
+        "finished": [], "begun": { bucket: [b"raced", version] }, "bytes_read": 1, "intact": 7, "findings": [finding],
+    });
+    std::fs::write(&file, golden.to_string()).expect("the progress");
+    let verify = format!("s3 verify --resume {}", file.display());
+    cluster.run(&format!("{verify} --tenant {}", bucket.replace('/', " "))).failed_with(&["another check"]);
+    cluster.run(&verify).failed_with(&["earlier", "7 intact, 1 spoilt, 1 unreadable, 0 unchecked"]);
+    assert!(!file.exists());
 }
 
 fn keys<'a>(report: &'a Value, result: &str) -> Vec<&'a str> {

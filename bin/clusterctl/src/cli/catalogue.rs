@@ -183,7 +183,7 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
     ("s3 tenant-key renew", Operand, &["dijon"]),
     ("s3 encryption status", Filters, &["--count"]),
     ("s3 encryption require", Operand, &["dijon", "--all"]),
-    ("s3 verify", Filters, &["", "--tenant dijon backups"]),
+    ("s3 verify", Filters, &["--resume verify.json", "--tenant dijon backups"]),
     ("object put", Needs, &["budget.ods share/2026/", "-r /srv/archive share/archive"]),
     ("object get", Needs, &["share/2026/budget.ods ."]),
     ("object ls", Needs, &["share/2026/"]),

@@ -42,6 +42,9 @@ pub(crate) enum Command {
     Verify {
         /// Only this bucket of the tenant. Default: all buckets of all tenants, or of the one that --tenant names.
         bucket: Option<BucketName>,
+        /// Keep the progress in this file, and continue from it if it exists. It is removed at the end.
+        #[arg(long, value_name = "FILE")]
+        resume: Option<PathBuf>,
     },
 }
 
@@ -139,7 +142,9 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         session.check_owner(&format!("access key {id}"), Some(&key.tenant))?;
     }
     match command {
-        Command::Verify { bucket } => return verify::run(session, bucket.as_ref()).await,
+        Command::Verify { bucket, resume } => {
+            return verify::run(session, bucket.as_ref(), resume.as_deref()).await;
+        }
         Command::SealingKey(arguments) => return sealing::run(session, arguments).await,
         Command::TenantKey(command) => return tenant::run(session, command).await,
         Command::Encryption(command) => encryption::run(session, command).await?,

@@ -3,25 +3,31 @@
 //! Release 0.2.0 could complete an upload with the salt of an earlier copy of a part. The shards of such an object are intact, so
 //! no scrub finds it. Its ETag was made from the plain bytes, and reveals it.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::process::ExitCode;
 
 use ::s3::verify;
 use ::s3::{KeyError, Keychain};
 use anyhow::Context;
+use bytes::Bytes;
 use client::{Bucket, GetOptions, S3Object};
 use indicatif::ProgressBar;
 use os::Host;
 use proto::limits::NULL_VERSION;
 use proto::text::with_causes;
 use proto::{BucketName, ErrorCode, TenantName, wire};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::keys::file::KeyFile;
 use crate::output::{count, size, table};
+use crate::resume::ProgressFile;
 use crate::{Session, progress};
 
 /// The result for one version.
-#[derive(Debug)]
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
 enum Verdict {
     Intact,
     Spoilt,
@@ -35,6 +41,7 @@ enum Verdict {
 }
 
 /// A version that is not known to be intact.
+#[derive(Deserialize, Serialize)]
 struct Finding {
     tenant: String,
     bucket: String,
@@ -43,13 +50,24 @@ struct Finding {
     verdict: Verdict,
 }
 
-/// The state of a run.
-struct Verifier {
-    /// The keys of the tenant whose bucket is read.
-    keys: Keychain,
-    bar: ProgressBar,
+/// The progress and the results of a run. The file of `--resume` has these fields.
+#[derive(Default, Deserialize, Serialize)]
+struct Report {
+    /// Buckets are named `TENANT/BUCKET`.
+    finished: BTreeSet<String>,
+    /// For a bucket that is begun, the key and the version behind which its listing continues.
+    begun: BTreeMap<String, (Vec<u8>, u64)>,
+    bytes_read: u64,
     intact: u64,
     findings: Vec<Finding>,
+}
+
+/// The check of one bucket.
+struct Verifier<'a> {
+    bucket: &'a Bucket<Host>,
+    keys: Keychain,
+    bar: &'a ProgressBar,
+    file: &'a ProgressFile<'a>,
 }
 
 /// Verifies the buckets of all tenants, or those that the command line names. Fails if a version is spoilt or cannot be read.
@@ -57,24 +75,41 @@ struct Verifier {
 /// # Errors
 ///
 /// When the sealing key cannot be read, there is no such tenant or bucket, or a listing fails.
-pub(super) async fn run(session: &Session, only: Option<&BucketName>) -> anyhow::Result<ExitCode> {
-    let (ring, cluster) = (KeyFile::configured(session)?.ring, session.connect().await?);
+pub(super) async fn run(
+    session: &Session,
+    only: Option<&BucketName>,
+    resume: Option<&Path>,
+) -> anyhow::Result<ExitCode> {
+    let ring = KeyFile::configured(session)?.ring;
+    let cluster = session.connect().await?;
     let buckets = buckets(session, only).await?;
-    let mut verifier = Verifier {
-        keys: Keychain::new(ring.clone()),
-        bar: progress::transfer(""),
-        intact: 0,
-        findings: Vec::new(),
-    };
+    let is_of_all = only.is_none() && session.tenant.is_none() && session.is_operator();
+    let tenant = buckets.first().filter(|_| !is_of_all).map(|bucket| bucket.tenant().as_str());
+    let subject =
+        json!(["s3 verify", cluster.id().map(|id| id.to_string()), tenant, only.map(BucketName::as_str)]);
+    let file = ProgressFile::new(resume, subject);
+    let mut report = file.load_or(Report::default())?;
+    if report.bytes_read > 0 {
+        session.say(&format!("continuing after {}", size(report.bytes_read)));
+    }
+    let bar = progress::transfer("").with_position(report.bytes_read);
     for bucket in &buckets {
         let name = format!("{}/{}", bucket.tenant(), bucket.name());
-        verifier.bar.set_message(name.clone());
-        verifier.keys = Keychain::for_reading(&cluster, ring.clone(), bucket.tenant().as_str()).await?;
-        verifier.bucket(bucket).await.with_context(|| format!("cannot list the versions of {name}"))?;
+        if report.finished.contains(&name) {
+            continue;
+        }
+        bar.set_message(name.clone());
+        let keys = Keychain::for_reading(&cluster, ring.clone(), bucket.tenant().as_str()).await?;
+        let verifier = Verifier { bucket, keys, bar: &bar, file: &file };
+        verifier
+            .run(&name, &mut report)
+            .await
+            .with_context(|| format!("cannot list the versions of {name}"))?;
     }
-    verifier.bar.finish_and_clear();
-    session.format.print(&verifier.to_json(buckets.len()), || verifier.to_text(buckets.len()));
-    let is_whole = verifier.findings.iter().all(|finding| finding.verdict.name() == "unchecked");
+    bar.finish_and_clear();
+    session.format.print(&report.to_json(), || report.to_text());
+    file.remove()?;
+    let is_whole = report.findings.iter().all(|finding| finding.verdict.name() == "unchecked");
     Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -99,19 +134,27 @@ async fn buckets(session: &Session, only: Option<&BucketName>) -> anyhow::Result
     Ok(buckets)
 }
 
-impl Verifier {
-    async fn bucket(&mut self, bucket: &Bucket<Host>) -> Result<(), client::Error> {
-        let mut next = Some(Default::default());
+impl Verifier<'_> {
+    async fn run(&self, name: &str, report: &mut Report) -> Result<(), client::Error> {
+        let bucket = self.bucket;
+        let advance = |report: &mut Report, key: &[u8], version: u64| {
+            report.begun.insert(name.to_owned(), (key.to_vec(), version));
+            report.bytes_read = self.bar.position();
+            self.file.save(|| &*report);
+        };
+        let (key, version) = report.begun.get(name).cloned().unwrap_or_default();
+        let mut next = Some((Bytes::from(key), version));
         while let Some((after_key, after_version)) = next {
+            advance(report, &after_key, after_version);
             let page = bucket
                 .versions(wire::ListVersions { after_key, after_version, ..Default::default() })
                 .await?;
             for version in
                 page.versions.iter().filter(|it| it.facts.parts > 0 && it.facts.encryption.is_some())
             {
-                match self.version(bucket, version).await {
-                    Ok(Verdict::Intact) => self.intact += 1,
-                    verdict => self.findings.push(Finding {
+                match self.version(version).await {
+                    Ok(Verdict::Intact) => report.intact += 1,
+                    verdict => report.findings.push(Finding {
                         tenant: bucket.tenant().to_string(),
                         bucket: bucket.name().to_string(),
                         key: version.info.key.to_string(),
@@ -120,18 +163,21 @@ impl Verifier {
                             .unwrap_or_else(|error| Verdict::Unreadable(with_causes(error.as_ref()))),
                     }),
                 }
+                advance(report, version.info.key.as_bytes(), version.info.version.0);
             }
             next = page.next;
         }
+        report.begun.remove(name);
+        report.finished.insert(name.to_owned());
         Ok(())
     }
 
-    async fn version(&self, bucket: &Bucket<Host>, listed: &S3Object) -> anyhow::Result<Verdict> {
+    async fn version(&self, listed: &S3Object) -> anyhow::Result<Verdict> {
         if listed.facts.encryption.as_ref().is_some_and(|encryption| encryption.is_customers) {
             return Ok(Verdict::NeedsCustomerKey);
         }
         let version = if listed.is_named { listed.info.version.0 } else { NULL_VERSION };
-        let stream = match bucket.get_version(&listed.info.key, version, GetOptions::default()).await {
+        let stream = match self.bucket.get_version(&listed.info.key, version, GetOptions::default()).await {
             Ok(stream) if stream.info().version == listed.info.version => stream,
             Err(error) if error.code() != Some(ErrorCode::NoSuchObject) => return Err(error.into()),
             _ => return Ok(Verdict::Gone),
@@ -141,7 +187,7 @@ impl Verifier {
         if facts.md5.is_empty() {
             return Ok(Verdict::WithoutMd5);
         }
-        let cipher = match verify::cipher_of(&self.keys, bucket.tenant().as_str(), &facts) {
+        let cipher = match verify::cipher_of(&self.keys, self.bucket.tenant().as_str(), &facts) {
             Err(KeyError::Erased(..)) => return Ok(Verdict::Erased),
             opened => opened?,
         };
@@ -149,19 +195,21 @@ impl Verifier {
             verify::object(stream, cipher, |bytes| async move { self.bar.inc(bytes as u64) }).await?;
         Ok(if verdict == verify::Verdict::Decrypted { Verdict::Intact } else { Verdict::Spoilt })
     }
+}
 
-    fn to_json(&self, buckets: usize) -> Value {
+impl Report {
+    fn to_json(&self) -> Value {
         let list = |name: &str| -> Value {
             let one = |Finding { tenant, bucket, key, version_id, verdict }: &Finding| json!({ "tenant": tenant, "bucket": bucket, "key": key, "version_id": version_id, "reason": verdict.reason() });
             self.findings.iter().filter(|finding| finding.verdict.name() == name).map(one).collect()
         };
         json!({
-            "buckets": buckets, "bytes_read": self.bar.position(), "intact": self.intact,
+            "buckets": self.finished.len(), "bytes_read": self.bytes_read, "intact": self.intact,
             "spoilt": list("spoilt"), "unreadable": list("unreadable"), "unchecked": list("unchecked"),
         })
     }
 
-    fn to_text(&self, buckets: usize) -> String {
+    fn to_text(&self) -> String {
         let row = |Finding { tenant, bucket, key, version_id, verdict }: &Finding| {
             let (object, reason) = (format!("{bucket}/{key}"), verdict.reason().to_owned());
             vec![verdict.name().to_owned(), tenant.clone(), object, version_id.clone(), reason]
@@ -175,8 +223,8 @@ impl Verifier {
         }
         lines.push(format!(
             "encrypted multipart objects in {}, {} read: {} intact, {} spoilt, {} unreadable, {} unchecked",
-            count(buckets as u64, "bucket"),
-            size(self.bar.position()),
+            count(self.finished.len() as u64, "bucket"),
+            size(self.bytes_read),
             self.intact,
             number("spoilt"),
             number("unreadable"),
