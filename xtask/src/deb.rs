@@ -83,15 +83,24 @@ fn unlink_sources(dir: &Path, up: &str) -> anyhow::Result<()> {
         if path.is_dir() {
             unlink_sources(&path, &format!("../{up}"))?;
         } else if path.extension().is_some_and(|extension| extension == "md") {
-            let link =
-                format!(r"s|\[([^][]*)\]\({}([^)]*)\)|\1 (`\2` in the source)|g", up.replace('.', r"\."));
-            let definition = format!(r"/^\[[^]]*\]: {}/d", up.replace('.', r"\.").replace('/', r"\/"));
-            run::check(
-                run::words("sed --regexp-extended --in-place").arg(format!("{link};{definition}")).arg(path),
-            )?;
+            fs::write(&path, without_links(&fs::read_to_string(&path)?, up))?;
         }
     }
     Ok(())
+}
+
+/// The page without the links whose targets begin with `up`.
+fn without_links(page: &str, up: &str) -> String {
+    let definition = format!("]: {up}");
+    let mut page: String = page.split_inclusive('\n').filter(|line| !line.contains(&definition)).collect();
+    while let Some((before, after)) = page.split_once(&format!("]({up}"))
+        && let Some((before, text)) = before.rsplit_once('[')
+        && let Some((path, after)) = after.split_once(')')
+    {
+        let place = if text.contains(path) { String::new() } else { format!(" (`{path}` in the source)") };
+        page = format!("{before}{text}{place}{after}");
+    }
+    page
 }
 
 /// The work directory.
@@ -216,5 +225,18 @@ impl Stage {
             run::words("dpkg-deb --root-owner-group -z1").args([compression, "--build"]).arg(root).arg(&path),
         )?;
         Ok(path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    /// Links within the manual stay, and a path is named once.
+    #[test]
+    fn links_to_the_source_become_text() {
+        let page = "[S3](../s3.md), [tests](../../sim) and [`os`](../../os)\n[`env`]: ../../env\n";
+        assert_eq!(
+            super::without_links(page, "../../"),
+            "[S3](../s3.md), tests (`sim` in the source) and `os`\n"
+        );
     }
 }
