@@ -123,12 +123,11 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let programs = || run::build(profile, &run::CLUSTER);
     match &arguments.command {
         Command::Meta { options } => {
-            let programs = run::build(profile, &["bench-meta", "cadoled", "clusterctl"])?;
+            // A release build of the benchmark would compile the server again, with the features of the tests.
+            let bench = run::build(Profile::Optimized, &["bench-meta"])?.join("bench-meta");
+            let server = programs()?.join("cadoled");
             println!("{}", machine());
-            let mut bench = Process::new(programs.join("bench-meta"));
-            run::check(
-                bench.arg("--dir").arg(&dir).arg("--server").arg(programs.join("cadoled")).args(options),
-            )?;
+            run::check(Process::new(bench).arg("--dir").arg(&dir).arg("--server").arg(server).args(options))?;
         }
         Command::Vault { options } => {
             packages::install([&packages::S3_CLIENTS])?;
