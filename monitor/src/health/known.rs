@@ -23,7 +23,7 @@ pub fn not_known(status: &wire::GetStatusReply) -> Vec<String> {
         }
     }
     let unread = named(&unread).map(|disks| {
-        // A node counts its unverified slots only once it has learned of them.
+        // The count is 0 until the node has fetched its groups from the leader.
         let slots = if groups == 0 { "slots".to_owned() } else { count(groups, "slot") };
         format!("whether {disks} whole: {slots} not verified yet, see `clusterctl scrub status`")
     });

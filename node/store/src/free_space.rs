@@ -45,7 +45,7 @@ pub(super) struct FreeSpace {
     reserved_bytes: u64,
     /// Bytes at the ends of segments where no further record fitted.
     wasted_bytes: u64,
-    /// The size of the segments with these ends.
+    /// The size of the sealed segments over which these ends were counted. An end that is not known counts as empty.
     sampled_bytes: u64,
     /// Size of the last write that was refused. The disk counts as full until such a write would fit.
     refused_bytes: u64,

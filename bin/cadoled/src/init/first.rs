@@ -40,17 +40,17 @@ pub(super) async fn run(arguments: &Arguments, files: &Files) -> anyhow::Result<
         if paths.certificate.exists() {
             Ok(paths)
         } else {
-            issue_into(&authority, holder, CERTIFICATE_DAYS, directory).inspect(|_| {
-                if matches!(holder, Identity::Operator(_)) {
-                    say(&format!("{} has a new certificate for {holder}", directory.display()));
-                }
-            })
+            issue_into(&authority, holder, CERTIFICATE_DAYS, directory)
         }
     };
     own.daemons.iter().try_for_each(|daemon| issue(daemon, &files.certs(daemon)).map(drop))?;
-    let (operator, viewer) =
-        (Identity::Operator(arguments.operator.clone()), Identity::Viewer("prometheus".parse()?));
-    let credentials = issue(&operator, &files.etc.join("operator"))?.credentials()?;
+    let operator = Identity::Operator(arguments.operator.clone());
+    let viewer = Identity::Viewer("prometheus".parse()?);
+    let directory = files.etc.join("operator");
+    if !CredentialPaths::of(&directory, &operator).certificate.exists() {
+        say(&format!("{} gets a new certificate for {operator}", directory.display()));
+    }
+    let credentials = issue(&operator, &directory)?.credentials()?;
     files.write_client("clusterctl.toml", metas, "operator", &operator)?;
     issue(&viewer, &files.etc.join("prometheus"))?;
     files.write_prometheus(&machines, &viewer)?;

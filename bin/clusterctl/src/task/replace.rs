@@ -169,19 +169,22 @@ async fn wait_for_new(
 /// ends only after the swap.
 async fn report_bay(session: &Session, admin: &Admin<Host>, old: &wire::Disk) -> Infallible {
     let mut printed = None;
-    // The node may restart at another address, so the map is read again once the node stops answering.
+    let mut report_while_answering = async |address: &str| {
+        while let Ok(info) = admin.node_info(address, NodeId(old.node)).await {
+            if let Some(state) = state_of_bay(&info.disks, &old.name)
+                && printed.as_ref() != Some(&state)
+            {
+                session.say(&format!("{} of node {}: {state}", old.name, old.node));
+                printed = Some(state);
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    // The node may restart at another address.
     loop {
         let nodes = admin.map().await.map(|map| map.nodes).unwrap_or_default();
         if let Some(node) = nodes.iter().find(|node| node.id == old.node) {
-            while let Ok(info) = admin.node_info(&node.address, NodeId(old.node)).await {
-                if let Some(state) = state_of_bay(&info.disks, &old.name)
-                    && printed.as_ref() != Some(&state)
-                {
-                    session.say(&format!("{} of node {}: {state}", old.name, old.node));
-                    printed = Some(state);
-                }
-                tokio::time::sleep(POLL).await;
-            }
+            report_while_answering(&node.address).await;
         }
         tokio::time::sleep(SILENT_NODE_POLL).await;
     }
