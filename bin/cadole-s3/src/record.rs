@@ -218,7 +218,7 @@ impl Drop for LogOnDrop {
                 Level::ERROR,
                 facts,
                 reason = facts.reason,
-                "a request failed, and a retry may not help: check `clusterctl status`"
+                "a request failed, or its outcome is unknown: check `clusterctl status`"
             );
         }
     }
