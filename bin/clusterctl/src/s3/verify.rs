@@ -11,12 +11,12 @@ use ::s3::verify;
 use ::s3::{KeyError, Keychain};
 use anyhow::Context;
 use bytes::Bytes;
-use client::{Bucket, GetOptions, S3Object};
+use client::{Bucket, Cluster, GetOptions, S3Object, Tenant};
 use indicatif::ProgressBar;
 use os::Host;
 use proto::limits::NULL_VERSION;
 use proto::text::with_causes;
-use proto::{BucketName, ErrorCode, TenantName, wire};
+use proto::{BucketName, ErrorCode, wire};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -82,11 +82,12 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let ring = KeyFile::configured(session)?.ring;
     let cluster = session.connect().await?;
-    let buckets = buckets(session, only).await?;
     let is_of_all = only.is_none() && session.tenant.is_none() && session.is_operator();
-    let tenant = buckets.first().filter(|_| !is_of_all).map(|bucket| bucket.tenant().as_str());
+    let tenant = if is_of_all { None } else { Some(session.tenant().await?) };
+    let owner = tenant.as_ref().map(|tenant| tenant.name().as_str());
     let subject =
-        json!(["s3 verify", cluster.id().map(|id| id.to_string()), tenant, only.map(BucketName::as_str)]);
+        json!(["s3 verify", cluster.id().map(|id| id.to_string()), owner, only.map(BucketName::as_str)]);
+    let buckets = buckets(&cluster, tenant, only).await?;
     let file = ProgressFile::new(resume, subject);
     let mut report = file.load_or(Report::default())?;
     if report.bytes_read > 0 {
@@ -113,17 +114,20 @@ pub(super) async fn run(
     Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-async fn buckets(session: &Session, only: Option<&BucketName>) -> anyhow::Result<Vec<Bucket<Host>>> {
-    if let Some(name) = only {
-        return Ok(vec![session.tenant().await?.bucket(name.clone())]);
-    }
-    let tenants = if session.tenant.is_none() && session.is_operator() {
-        let cluster = session.connect().await?;
-        let names =
-            cluster.admin().tenants().await?.into_iter().map(|tenant| tenant.name.parse::<TenantName>());
-        names.map(|name| Ok(cluster.tenant(name?))).collect::<anyhow::Result<_>>()?
-    } else {
-        vec![session.tenant().await?]
+async fn buckets(
+    cluster: &Cluster<Host>,
+    tenant: Option<Tenant<Host>>,
+    only: Option<&BucketName>,
+) -> anyhow::Result<Vec<Bucket<Host>>> {
+    let tenants = match (tenant, only) {
+        (Some(tenant), Some(name)) => return Ok(vec![tenant.bucket(name.clone())]),
+        (Some(tenant), None) => vec![tenant],
+        (None, _) => {
+            let all = cluster.admin().tenants().await?;
+            all.iter()
+                .map(|tenant| Ok(cluster.tenant(tenant.name.parse()?)))
+                .collect::<anyhow::Result<_>>()?
+        }
     };
     let mut buckets = Vec::new();
     for tenant in tenants {
