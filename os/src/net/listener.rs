@@ -16,8 +16,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tracing::{debug, info};
 
 use super::connection::{OsConnection, canonical};
-use super::error::{CODE_CLOSED, CODE_REFUSED, describe};
-use super::refusals::Refusals;
+use super::error::{CODE_CLOSED, CODE_REFUSED};
+use super::refusals::{HandshakeError, Refusals};
 use super::security::Security;
 use super::transport::Side;
 use super::{tcp, tls};
@@ -166,13 +166,13 @@ impl Handshakes {
         let work = async {
             // The endpoint has the certificate with which it was opened. A renewed certificate is used from here on.
             let config = Arc::new(self.security.borrow().server.clone());
-            let connecting = incoming.accept_with(config).map_err(|error| describe(&error))?;
-            let connection = connecting.await.map_err(|error| describe(&error))?;
+            let connecting = incoming.accept_with(config)?;
+            let connection = connecting.await?;
             let peer = identify(&connection).inspect_err(|reason| {
                 connection.close(CODE_REFUSED, reason.as_bytes());
             })?;
             let Ok(place) = self.accepted.reserve().await else { return Ok(()) };
-            welcome(&connection).await.map_err(|error| describe(&error))?;
+            welcome(&connection).await?;
             debug!(%address, peer = %peer.identity, "connection accepted over QUIC");
             place.send(OsConnection::over_quic(connection, peer));
             Ok(())
@@ -189,15 +189,7 @@ impl Handshakes {
     ) {
         let work = async {
             let config = self.security.borrow().tls_server.clone();
-            let socket = match socket.secure_server(config).await {
-                Ok(socket) => socket,
-                // A client that tries several servers drops the slower connections.
-                Err(error) if tcp::is_hang_up(&error) => {
-                    debug!(%address, %error, "the peer has left during the handshake");
-                    return Ok(());
-                }
-                Err(error) => return Err(error.to_string()),
-            };
+            let socket = socket.secure_server(config).await?;
             let peer = socket.peer()?;
             let Ok(place) = self.accepted.reserve().await else { return Ok(()) };
             debug!(%address, peer = %peer.identity, "connection accepted over TCP");
@@ -214,11 +206,12 @@ impl Handshakes {
         &self,
         address: SocketAddr,
         slot: OwnedSemaphorePermit,
-        work: impl Future<Output = Result<(), String>>,
+        work: impl Future<Output = Result<(), HandshakeError>>,
     ) {
         match tokio::time::timeout(HANDSHAKE_TIMEOUT, work).await {
             Ok(Ok(())) => {}
-            Ok(Err(reason)) => self.refusals.refused(address, reason),
+            Ok(Err(HandshakeError::PeerLeft)) => debug!(%address, "the peer has left during the handshake"),
+            Ok(Err(HandshakeError::Refused(reason))) => self.refusals.refused(address, reason),
             Err(_) => self.refusals.refused(address, "the handshake took too long"),
         }
         drop(slot);

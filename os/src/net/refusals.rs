@@ -4,10 +4,15 @@
 //! counted.
 
 use std::fmt::Display;
+use std::io;
 use std::time::{Duration, Instant};
 
 use env::Lock;
+use quinn::{ConnectionError, TransportErrorCode};
 use tracing::warn;
+
+use super::error::{CODE_CLOSED, describe};
+use super::tcp;
 
 /// Length of a time window.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -27,6 +32,40 @@ impl Refusals {
         if let Some(suppressed) = verdict {
             warn!(%address, %reason, suppressed, "connection refused");
         }
+    }
+}
+
+/// Why an incoming connection was not accepted.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum HandshakeError {
+    /// A client that tries several servers or both transports drops the slower connections.
+    PeerLeft,
+    Refused(String),
+}
+
+impl From<String> for HandshakeError {
+    fn from(reason: String) -> Self {
+        Self::Refused(reason)
+    }
+}
+
+impl From<io::Error> for HandshakeError {
+    fn from(error: io::Error) -> Self {
+        if tcp::is_hang_up(&error) { Self::PeerLeft } else { Self::Refused(error.to_string()) }
+    }
+}
+
+impl From<ConnectionError> for HandshakeError {
+    fn from(error: ConnectionError) -> Self {
+        let has_left = match &error {
+            ConnectionError::ApplicationClosed(close) => close.error_code == CODE_CLOSED,
+            // During the handshake, this code replaces that of the application (RFC 9000, section 10.2.3).
+            ConnectionError::ConnectionClosed(close) => {
+                close.error_code == TransportErrorCode::APPLICATION_ERROR
+            }
+            _ => false,
+        };
+        if has_left { Self::PeerLeft } else { Self::Refused(describe(&error)) }
     }
 }
 
@@ -59,6 +98,19 @@ impl Window {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A peer that drops its attempt is not refused. A peer that reports an expired certificate is.
+    #[test]
+    fn an_abandoned_handshake_is_no_refusal() {
+        let closed = |error_code| {
+            let close = quinn::ConnectionClose { error_code, frame_type: None, reason: bytes::Bytes::new() };
+            HandshakeError::from(ConnectionError::ConnectionClosed(close))
+        };
+        assert_eq!(closed(TransportErrorCode::APPLICATION_ERROR), HandshakeError::PeerLeft);
+        assert!(
+            matches!(closed(TransportErrorCode::crypto(45)), HandshakeError::Refused(reason) if reason.contains("expired"))
+        );
+    }
 
     /// A flood costs ten lines in ten seconds, and the next line says how many were suppressed.
     #[test]
