@@ -72,7 +72,7 @@ impl From<CallError> for Error {
 
 /// The source of an object's bytes failed.
 #[derive(Debug, thiserror::Error)]
-#[error("the source of the object's bytes failed: {0}")]
+#[error("reading the source failed: {0}")]
 pub struct SourceError(#[from] Box<dyn std::error::Error + Send + Sync>);
 
 impl SourceError {

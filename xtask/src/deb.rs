@@ -97,7 +97,8 @@ fn without_links(page: &str, up: &str) -> String {
         && let Some((before, text)) = before.rsplit_once('[')
         && let Some((path, after)) = after.split_once(')')
     {
-        let place = if text.contains(path) { String::new() } else { format!(" (`{path}` in the source)") };
+        let place =
+            if text.trim_matches('`') == path { String::new() } else { format!(" (`{path}` in the source)") };
         page = format!("{before}{text}{place}{after}");
     }
     page

@@ -39,7 +39,7 @@ struct History {
     /// no disk has reported.
     made_bytes_per_s: Option<u64>,
     /// The number of finished slots at the last measurement, if that found an obstacle.
-    obstructed_at: Option<u64>,
+    slots_done_at_obstacle: Option<u64>,
     stuck: Option<String>,
 }
 
@@ -75,8 +75,8 @@ impl Pace {
             seen.made_bytes_per_s = made_bytes_per_s(state, reports, TaskId(task.id));
             // An obstacle counts only if it outlasts a round of the healer, which may just be about to move the next slots.
             let obstacle = why_stuck(state, task, conditions);
-            let has_lasted = seen.obstructed_at == Some(task.slots_done);
-            seen.obstructed_at = obstacle.is_some().then_some(task.slots_done);
+            let has_lasted = seen.slots_done_at_obstacle == Some(task.slots_done);
+            seen.slots_done_at_obstacle = obstacle.is_some().then_some(task.slots_done);
             let stuck = obstacle.filter(|_| has_lasted);
             if let Some(reason) = stuck.as_ref().filter(|_| seen.stuck.is_none()) {
                 warn!(task = task.id, reason, "a task stands still");

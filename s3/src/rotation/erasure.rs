@@ -11,16 +11,16 @@ use crate::seal::KeyId;
 /// How far the erasure of the keys in a row has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ErasureStage {
-    /// One of their sealing keys is still in use. That can hold after a rotation, too, if it was under way during the erasure.
+    /// One of the [`wrapping_keys`] is still in use, also after a rotation that was under way during the erasure.
     NeedsRotation,
     /// The file still has these retired sealing keys.
     Rotated(Vec<KeyId>),
-    /// The file has none of their sealing keys. Nothing is known about other copies of the file.
+    /// The file has none of the [`wrapping_keys`]. Nothing is known about other copies of the file.
     SealingKeysRemoved,
 }
 
 impl ErasureStage {
-    /// `ring` has to be [the cluster's](super::Sealed::check_is_known), since a foreign file lacks all of its sealing keys.
+    /// `ring` has to be [the cluster's](super::Sealed::check_is_known), since a foreign file would look like a final erasure.
     pub fn of(row: &TenantKeys, sealing: &Sealing, ring: &KeyRing) -> Self {
         let ids = wrapping_keys(row);
         if ids.iter().any(|id| *id == sealing.current || ring.has_active(*id)) {
