@@ -8,10 +8,15 @@ use anyhow::Context;
 
 use crate::part::{self, Part};
 
+/// The kernel would write gigabytes of a backup at once. A metadata server on the same disk could then not flush its log for
+/// seconds, and would lose its leadership.
+const UNFLUSHED_BYTES_MAX: usize = 4 << 20;
+
 /// A file under a temporary name.
 pub(crate) struct NewFile {
     file: File,
     part: Part,
+    unflushed_bytes: usize,
 }
 
 /// The result of giving a file its name.
@@ -33,7 +38,7 @@ impl NewFile {
         let made = fs::create_dir_all(directory).and_then(|()| part::create(directory, 0o666));
         let (file, part) =
             made.with_context(|| format!("cannot create a file in {}", directory.display()))?;
-        Ok(Self { file, part })
+        Ok(Self { file, part, unflushed_bytes: 0 })
     }
 
     /// Appends `bytes`.
@@ -42,7 +47,13 @@ impl NewFile {
     ///
     /// When they cannot be written.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
-        self.file.write_all(bytes).context("cannot write the file")
+        self.file.write_all(bytes).context("cannot write the file")?;
+        self.unflushed_bytes += bytes.len();
+        if self.unflushed_bytes >= UNFLUSHED_BYTES_MAX {
+            self.file.sync_data().context("cannot flush the file")?;
+            self.unflushed_bytes = 0;
+        }
+        Ok(())
     }
 
     /// Gives the file its name, unless the name is taken. The directory must be on the same file system, and is created if it
@@ -61,7 +72,7 @@ impl NewFile {
     fn beside(path: &Path, bytes: &[u8], mode: u32) -> io::Result<Self> {
         let (mut file, part) = part::create(parent(path), mode)?;
         file.write_all(bytes)?;
-        Ok(Self { file, part })
+        Ok(Self { file, part, unflushed_bytes: bytes.len() })
     }
 
     fn rename_durably(self, path: &Path, rename: fn(Part, &Path) -> io::Result<()>) -> io::Result<()> {
