@@ -276,7 +276,11 @@ impl Cluster {
     }
 
     /// Repeats a step of an operator until it succeeds, at most for `limit`.
-    pub(crate) async fn persist<T, E: std::fmt::Display>(
+    ///
+    /// # Errors
+    ///
+    /// The error of the last attempt.
+    pub async fn persist<T, E: std::fmt::Display>(
         &self,
         limit: Duration,
         pause: Duration,

@@ -99,13 +99,9 @@ impl Site {
 
     /// The stage that `clusterctl tenant erase` would report with this file. It waits for a leader.
     pub(super) async fn erasure(&self, tenant: &str, ring: &KeyRing) -> rotation::ErasureStage {
-        for _ in 0..600 {
-            if let Ok(reply) = self.alice.tenant_keys(&tenant.parse().unwrap()).await {
-                return rotation::ErasureStage::of(&reply.keys.unwrap(), &reply.sealing.unwrap(), ring);
-            }
-            self.cluster.world.sleep(Duration::from_secs(1)).await;
-        }
-        panic!("no leader tells the keys of {tenant}");
+        let ask = async || self.alice.tenant_keys(&tenant.parse().unwrap()).await;
+        let reply = self.cluster.persist(Duration::from_mins(10), Duration::from_secs(1), ask).await.unwrap();
+        rotation::ErasureStage::of(&reply.keys.unwrap(), &reply.sealing.unwrap(), ring)
     }
 }
 
