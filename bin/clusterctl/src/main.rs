@@ -100,6 +100,7 @@ fn init_log(command: &Command) -> anyhow::Result<()> {
         return daemon::logging::init_log(&log);
     }
     tracing_subscriber::fmt()
+        .log_internal_errors(false)
         .with_env_filter(filter(LevelFilter::ERROR))
         .with_ansi(std::io::stderr().is_terminal())
         .with_writer(std::io::stderr)

@@ -20,13 +20,15 @@ pub fn filter(log: &Log) -> anyhow::Result<EnvFilter> {
     })
 }
 
-/// Starts the log with the configured level and format.
+/// Starts the log with the configured level and format. A line that cannot be written is lost.
 ///
 /// # Errors
 ///
 /// When the filter is invalid.
 pub fn init_log(log: &Log) -> anyhow::Result<()> {
-    let builder = tracing_subscriber::fmt().with_env_filter(filter(log)?).with_ansi(false);
+    // The library would report a failed write with `eprintln!`, which panics if standard error is full or closed.
+    let builder =
+        tracing_subscriber::fmt().log_internal_errors(false).with_env_filter(filter(log)?).with_ansi(false);
     match (log.format, is_journal()) {
         (LogFormat::Text, false) => builder.with_writer(io::stderr).init(),
         (LogFormat::Json, false) => builder.with_writer(io::stderr).json().init(),

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixDatagram;
+use std::path::Path;
 use std::process::Command;
 
 use cadoled::dev::Shape;
@@ -97,7 +98,8 @@ fn users_are_separated() {
     .ok();
 }
 
-/// Each daemon reports its start, a reload and its end, also when it starts again after a crash. Its log has priorities.
+/// Each daemon reports its start, a reload and its end, also when it starts again after a crash. Its log has priorities,
+/// and a log that cannot be written does not end the daemon.
 #[tokio::test(flavor = "multi_thread")]
 async fn daemons_report_to_systemd() {
     let cluster = TestCluster::start(Shape { metas: 1, disks: 1, ..shape() }).await;
@@ -115,14 +117,21 @@ async fn daemons_report_to_systemd() {
     };
     for (role, name) in [("node", "node-1"), ("meta", "meta-1")] {
         cluster.stop(name);
-        let start = || {
-            let stream = File::create(&journal).expect("a file");
+        let start_with = |log: &Path| {
+            let stream = File::create(log).expect("a file");
             let id =
                 stream.metadata().map(|file| format!("{}:{}", file.dev(), file.ino())).expect("its numbers");
             let mut command = Command::new(program::path("cadoled"));
             command.args([role, "--config"]).arg(cluster.config_of(name));
             Running::start(command.env("NOTIFY_SOCKET", &socket).env("JOURNAL_STREAM", id).stderr(stream))
         };
+        let mut unlogged = start_with(Path::new("/dev/full"));
+        hears("READY=1");
+        unlogged.signal(Signal::TERM);
+        hears("STOPPING=1");
+        assert!(eventually("the daemon has ended", async || unlogged.ended()).await.success());
+
+        let start = || start_with(&journal);
         let log = || fs::read_to_string(&journal).expect("a log");
         let crashing = start();
         hears("READY=1");
