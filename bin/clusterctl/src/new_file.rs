@@ -8,8 +8,8 @@ use anyhow::Context;
 
 use crate::part::{self, Part};
 
-/// The kernel would write gigabytes of a backup at once. A metadata server on the same disk could then not flush its log for
-/// seconds, and would lose its leadership.
+/// Without this limit, the kernel would write gigabytes of a backup at once. A metadata server on the same disk could then not
+/// flush its log for seconds, and would lose its leadership.
 const UNFLUSHED_BYTES_MAX: usize = 4 << 20;
 
 /// A file under a temporary name.

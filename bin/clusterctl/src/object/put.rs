@@ -324,7 +324,8 @@ impl Summary {
         }
         if let Some((disks, racks)) = self.tolerates {
             let (disks, racks) = (count(disks.into(), "disk"), count(racks.into(), "rack"));
-            line += &format!("; each other file tolerates at least: {disks}, {racks}");
+            let other = if self.inline > 0 { "other " } else { "" };
+            line += &format!("; each {other}file tolerates at least: {disks}, {racks}");
         }
         if self.existed > 0 {
             line += &format!("; skipped {} whose objects already exist", count(self.existed, "file"));
