@@ -162,6 +162,8 @@ def lag():
     with Pair(20) as pair:
         pair.follow()
         pair.pull()
+        # The copy has replaced the encryption key of the second site's own tenant, which raises an alarm.
+        pair.second.ctl("vault accept demo --yes")
         pair.second.start(pair, "clusterctl vault pull", *pair.puller)
         puts = "clusterctl bench put --keep --bucket files --size 64KiB --rate 100 -d 90 --config"
         load, lags = pair.main.start(pair, puts, pair.main.dir / "clusterctl.toml"), []
