@@ -306,17 +306,8 @@ impl ByzantineRun {
 
     /// Repeats a step until it succeeds, for as long as a cluster may take to heal.
     async fn persist<T>(&self, step: impl AsyncFn() -> Outcome<T>) -> Outcome<T> {
-        let world = &self.cluster.world;
-        let end = world.now() + self.cluster.plan.focus.healing_limit.unwrap_or(HEALING_LIMIT);
-        loop {
-            match step().await {
-                Err(error) if world.now() < end => {
-                    world.tell(None, || format!("an operator tries again: {error}"))
-                }
-                result => return result,
-            }
-            world.sleep(2 * SECOND).await;
-        }
+        let limit = self.cluster.plan.focus.healing_limit.unwrap_or(HEALING_LIMIT);
+        self.cluster.persist(limit, 2 * SECOND, step).await
     }
 
     fn require(&self, holds: bool, broken: impl Into<String>) {
