@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use env::kv::Change;
-use env::{Clock, Table};
+use env::{Batch, Clock, Kv, Kvs, Purpose, Table};
 use meta::raft::Restore;
 use meta::state::db::tables as t;
 use meta::state::invariants::verify;
@@ -79,8 +79,18 @@ pub(crate) async fn run(dir: &Path, objects: Objects) -> anyhow::Result<()> {
     wait_for_compactions().await?;
     let member = wire::Member { id: 1, address: address(1), voter: true };
     writer.restore.finish(&[member], OsClock::new().wall()).await?;
+    forget_restore(dir).await?;
     eprintln!("filled in {:.0} s", began.elapsed().as_secs_f64());
     Ok(())
+}
+
+/// A restored server would purge nothing for a week.
+async fn forget_restore(dir: &Path) -> anyhow::Result<()> {
+    let state = OsKvs::new(Some(dir.to_owned())).open_for(Purpose::State, "state-1", &[t::UPKEEP]).await?;
+    let mut batch = Batch::new();
+    batch.delete(t::UPKEEP, t::totals_key());
+    state.write(batch)?;
+    Ok(state.flush().await?)
 }
 
 fn write_pass(

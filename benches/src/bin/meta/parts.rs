@@ -38,6 +38,8 @@ pub(crate) const COMMITS_AT_ONCE: usize = 64;
 const CONNECTIONS: usize = 2_000;
 /// The most keys that are deleted for the listing across them.
 const DELETED_MAX: u64 = 300_000;
+/// After the grace period, a purge that makes no progress for this long is stuck.
+const DROPS_STALL_MAX: Duration = Duration::from_mins(3);
 /// A tenant's deletion and the load beside it are measured with this rate of commits.
 pub(crate) const COMMITS_BESIDE_DELETION: u32 = 200;
 
@@ -246,10 +248,16 @@ impl<'a> Bench<'a> {
     }
 
     async fn wait_for_drops(&self) -> anyhow::Result<()> {
-        while left_to_drop(&self.operator.ask(wire::GetStatus::default()).await?) > 0 {
+        let patience = Duration::from_secs(self.arguments.grace.unwrap_or(0).into()) + DROPS_STALL_MAX;
+        let (mut least, mut since) = (u64::MAX, Instant::now());
+        loop {
+            match left_to_drop(&self.operator.ask(wire::GetStatus::default()).await?) {
+                0 => return Ok(()),
+                left if left < least => (least, since) = (left, Instant::now()),
+                left => ensure!(since.elapsed() < patience, "the purge is stuck, with {left} versions left"),
+            }
             sleep(Duration::from_secs(1)).await;
         }
-        Ok(())
     }
 
     async fn set_grace(&self, grace_ms: u64) -> anyhow::Result<()> {
