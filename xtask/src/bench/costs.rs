@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 
 use super::cluster::{SHAPE, SIZES};
 use super::load::{Workload, cases, table, title};
-use super::machine;
+use super::{idle, machine};
 use crate::cluster::Cluster;
 use crate::{packages, run};
 
@@ -57,6 +57,7 @@ pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
     println!("{}; 16 in flight; counts of the whole machine for each operation", machine());
     let _probes = Probes::add(bin)?;
     let cluster = Cluster::start(bin, &dir.join("cluster"), &SHAPE)?;
+    idle::wait_for_first_scrub(&cluster)?;
     let mut rows = Vec::new();
     for case in cases(&SIZES) {
         let mut row = vec![title(case)];
