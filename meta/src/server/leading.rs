@@ -166,7 +166,7 @@ async fn round<E: DaemonEnv>(
 /// Brings the health of nodes and disks in the map up to date.
 pub(super) async fn update_health<E: DaemonEnv>(shared: &ServerState<E>, term: u64) -> Result<(), Failure> {
     let _alone = shared.updating_health.lock().await;
-    let now = shared.env.clock().now();
+    let now = shared.note_listening(term);
     let health = shared.read_local(|state| {
         let liveness = &mut shared.leader_state(term).liveness;
         state.map().nodes().values().for_each(|node| liveness.reachability.expect(node));

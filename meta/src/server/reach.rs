@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use env::rpc::CallError;
-use env::{Clock, DaemonEnv};
+use env::{Clock, DaemonEnv, Monotonic};
 use futures_util::future::join_all;
 use placement::Node;
+use tracing::warn;
 
 use super::leading::round_pause;
 use super::service::{ServerState, Service};
@@ -19,6 +20,7 @@ pub(super) async fn watch<E: DaemonEnv>(service: Service<E>) {
         let clock = shared.env.clock().clone();
         let leadership = shared.raft.leadership();
         if leadership.leads && shared.raft.is_followed() {
+            shared.note_listening(leadership.term);
             let is_old = |at| clock.now().since(at) >= shared.options.detection.suspect_after;
             shared
                 .call_nodes(leadership.term, |known, node| known.answered_at(node).is_none_or(is_old))
@@ -31,6 +33,18 @@ pub(super) async fn watch<E: DaemonEnv>(service: Service<E>) {
 }
 
 impl<E: DaemonEnv> ServerState<E> {
+    /// Notes that this leader takes heartbeats, and returns the time. [`watch`] calls this in each turn, and never waits for Raft.
+    /// So a longer gap means that the leader stood still or had no majority, and the silence of nodes then proves nothing.
+    pub(super) fn note_listening(&self, term: u64) -> Monotonic {
+        let now = self.env.clock().now();
+        let gap = now.since(std::mem::replace(&mut self.leader_state(term).listened_at, now));
+        if gap > CALL_TIMEOUT.saturating_add(self.options.detection.suspect_after) {
+            warn!(seconds = gap.as_secs(), "this leader could not hear nodes: their silence counts from now");
+            self.forget_heartbeats(term);
+        }
+        now
+    }
+
     /// Calls those of the nodes that are due and not silent, and notes whether they answer.
     pub(super) async fn call_nodes(&self, term: u64, is_due: impl Fn(&Reachability, &Node) -> bool) {
         let clock = self.env.clock();

@@ -87,6 +87,8 @@ pub(super) struct ServerState<E: DaemonEnv> {
 pub(super) struct LeaderState {
     term: u64,
     pub(super) liveness: Liveness,
+    /// The last time at which this leader was known to take heartbeats.
+    pub(super) listened_at: Monotonic,
     pub(super) duplicates: DuplicateNodes,
     pub(super) pace: Pace,
     /// The software of the nodes that have sent heartbeats.
@@ -179,7 +181,7 @@ impl<E: DaemonEnv> ServerState<E> {
         raft: RaftNode<E>,
         caller: Caller<E>,
     ) -> Self {
-        let leader_state = Lock::new(LeaderState::new(0, &options));
+        let leader_state = Lock::new(LeaderState::new(0, &options, Monotonic::default()));
         Self {
             proposals: Semaphore::new(options.proposals_in_flight_max),
             joining: tokio::sync::Mutex::default(),
@@ -246,7 +248,7 @@ impl<E: DaemonEnv> ServerState<E> {
     pub(super) fn leader_state(&self, term: u64) -> MutexGuard<'_, LeaderState> {
         let mut leader_state = self.leader_state.lock();
         if leader_state.term < term {
-            *leader_state = LeaderState::new(term, &self.options);
+            *leader_state = LeaderState::new(term, &self.options, self.env.clock().now());
         }
         leader_state
     }
@@ -254,7 +256,7 @@ impl<E: DaemonEnv> ServerState<E> {
     /// Drops the information that was received in this term. A leader without a live majority refuses heartbeats, so missing
     /// heartbeats prove nothing. Once it has a majority again, it begins to listen as a new leader does.
     pub(super) fn forget_heartbeats(&self, term: u64) {
-        *self.leader_state(term) = LeaderState::new(term, &self.options);
+        *self.leader_state(term) = LeaderState::new(term, &self.options, self.env.clock().now());
     }
 
     pub(super) fn bootstrapped(&self) -> Result<(), Failure> {
@@ -315,11 +317,12 @@ impl<E: DaemonEnv> ServerState<E> {
 }
 
 impl LeaderState {
-    fn new(term: u64, options: &Options) -> Self {
+    fn new(term: u64, options: &Options, now: Monotonic) -> Self {
         let liveness = Liveness::new(&options.detection);
         Self {
             term,
             liveness,
+            listened_at: now,
             duplicates: DuplicateNodes::default(),
             pace: Pace::default(),
             software: BTreeMap::new(),

@@ -24,6 +24,7 @@ mod scale;
 mod scrubs;
 mod seeds;
 mod seeks;
+mod silence;
 mod small;
 mod uploads;
 mod volumes;
@@ -57,21 +58,6 @@ fn a_deposed_leader_lets_nodes_go() {
         load.end(cluster).await;
         let (operations, acknowledged) = load::counts(cluster);
         assert!(acknowledged > 100, "{acknowledged} of {operations}");
-    });
-}
-
-/// A leader refuses heartbeats while it has no majority. When the majority returns, it does not take the nodes for failed.
-#[test]
-fn puts_succeed_as_soon_as_the_majority_returns() {
-    scenario(Plan::bench(5), async |cluster, world| {
-        for follower in leader_and_followers(cluster).1 {
-            follower.process.kill(Death::Process, Duration::from_secs(40));
-        }
-        let back = world.now() + Duration::from_secs(40);
-        world.sleep_until(back).await;
-        while world.now() < back + Duration::from_secs(5) {
-            put(cluster).await;
-        }
     });
 }
 
