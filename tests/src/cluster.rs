@@ -22,6 +22,9 @@ static TURN: Semaphore = Semaphore::const_new(1);
 
 /// Interval between two checks of a condition.
 const POLL: Duration = Duration::from_millis(50);
+/// A failed test prints the last lines of the logs that have one of these words.
+const TROUBLES: [&str; 4] = ["WARN", "ERROR", " health=", "server leads"];
+const TROUBLES_SHOWN: usize = 12;
 /// The only key whose commands may fail their trial, since a test has damaged its row.
 pub const PLANTED_KEY: &str = "planted-breach";
 
@@ -380,6 +383,19 @@ impl TestCluster {
         }
     }
 
+    /// Prints the last warnings and changes of health from the daemons' logs, since a CI runner keeps no files.
+    fn print_troubles(&self) {
+        let mut lines = Vec::new();
+        for name in self.names("all") {
+            let log = self.log_of(&name);
+            let is_trouble = |line: &&str| TROUBLES.iter().any(|word| line.contains(word));
+            lines.extend(log.lines().filter(is_trouble).map(|line| format!("{line:.200} ({name})")));
+        }
+        // Each line begins with its time.
+        lines.sort();
+        eprintln!("{}", lines[lines.len().saturating_sub(TROUBLES_SHOWN)..].join("\n"));
+    }
+
     /// A metadata server survives a bug in a command, but the test has failed.
     fn breach(&self) -> Option<String> {
         let daemons = std::fs::read_dir(self.path()).ok()?.flatten();
@@ -413,6 +429,7 @@ impl Drop for TestCluster {
         }
         let breach = self.breach();
         if std::thread::panicking() || breach.is_some() {
+            self.print_troubles();
             let kept = self.dir.take().map(TempDir::keep);
             eprintln!("the cluster's files and logs are kept: {}", kept.unwrap_or_default().display());
         }
