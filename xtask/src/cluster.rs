@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -156,6 +156,16 @@ impl Cluster {
             bar.tick();
             std::thread::sleep(Duration::from_millis(250));
         }
+    }
+
+    /// Waits until the first scrub of each disk has ended.
+    pub(crate) fn wait_scrubbed(&self, timeout: Duration) -> anyhow::Result<()> {
+        let start = Instant::now();
+        while self.status()?["not_known"].as_array().is_none_or(|disks| !disks.is_empty()) {
+            ensure!(start.elapsed() < timeout, "the first scrub does not end");
+            std::thread::sleep(Duration::from_secs(10));
+        }
+        Ok(())
     }
 
     /// User and system CPU time of all the cluster's daemons so far.

@@ -2,12 +2,13 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
 use super::cluster::{SHAPE, SIZES};
 use super::load::{Workload, cases, table, title};
-use super::{idle, machine};
+use super::machine;
 use crate::cluster::Cluster;
 use crate::{packages, run};
 
@@ -57,7 +58,7 @@ pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
     println!("{}; 16 in flight; counts of the whole machine for each operation", machine());
     let _probes = Probes::add(bin)?;
     let cluster = Cluster::start(bin, &dir.join("cluster"), &SHAPE)?;
-    idle::wait_for_first_scrub(&cluster)?;
+    cluster.wait_scrubbed(Duration::from_mins(20))?;
     let mut rows = Vec::new();
     for case in cases(&SIZES) {
         let mut row = vec![title(case)];

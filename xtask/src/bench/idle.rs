@@ -17,7 +17,6 @@ const SHAPE: [&str; 6] = ["--racks", "5", "--nodes-per-rack", "3", "--disks", "1
 const DISKS_OF_NODE: u32 = 20;
 const DISK_MIB: u64 = 64;
 const WINDOW: Duration = Duration::from_secs(30);
-const LOOK_EVERY: Duration = Duration::from_secs(10);
 const SCRUBBED_WITHIN: Duration = Duration::from_mins(20);
 
 pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
@@ -26,20 +25,11 @@ pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
     // The scrub of a disk looks for new slots once a minute.
     thread::sleep(Duration::from_mins(1));
     let scrubbing = measure(&cluster, "during the first scrub")?;
-    wait_for_first_scrub(&cluster)?;
+    cluster.wait_scrubbed(SCRUBBED_WITHIN.saturating_sub(began.elapsed()))?;
     let (scrubbed_s, idle) = (began.elapsed().as_secs(), measure(&cluster, "idle")?);
     let groups = &cluster.status()?["redundancy"]["groups"];
     println!("{}; {groups} groups; the first scrub has ended after {scrubbed_s} s", machine());
     println!("{}", table(&["% of a core", "leader", "follower", "node with 20 disks"], [scrubbing, idle]));
-    Ok(())
-}
-
-pub(super) fn wait_for_first_scrub(cluster: &Cluster) -> anyhow::Result<()> {
-    let began = Instant::now();
-    while cluster.status()?["not_known"].as_array().is_none_or(|disks| !disks.is_empty()) {
-        ensure!(began.elapsed() < SCRUBBED_WITHIN, "the first scrub does not end");
-        thread::sleep(LOOK_EVERY);
-    }
     Ok(())
 }
 
