@@ -6,7 +6,7 @@
 //!
 //! Two techniques make the kernels fast. A few columns of all inputs are read once, while all sums stay in registers
 //! ([`vectors`]). And outputs that are too large for the caches bypass them, so that their memory is not read first.
-//! `docs/internals/decisions/0010-our-own-erasure-code-kernels.md` has the reasons, and `docs/internals/benchmarks.md` the measurements.
+//! `docs/internals/decisions/0010-our-own-erasure-code-kernels.md` has the reasons and the measurements.
 
 mod factors;
 #[cfg(target_arch = "aarch64")]
