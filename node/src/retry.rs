@@ -24,6 +24,11 @@ impl Retry {
         self.failures
     }
 
+    /// The end of the back-off.
+    pub(crate) const fn not_before(&self) -> Monotonic {
+        self.not_before
+    }
+
     /// Is it too early to try again?
     pub(crate) fn waits(&self, now: Monotonic) -> bool {
         now < self.not_before

@@ -1,6 +1,5 @@
 //! The loops of the scrub, which read all disks again and again.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,11 +12,10 @@ use tracing::{debug, warn};
 use super::memory::{Level, STORE, TABLES};
 use super::reader::{LastRead, Reader};
 use super::report::parity_groups;
-use super::schedule::{self, Next};
+use super::schedule::{self, Failures, Next};
 use super::{parity, period_of};
 use crate::disks::{StoreOf, has_index_room};
 use crate::node::Node;
-use crate::retry::Retry;
 use store::StoreError;
 
 /// Readings are remembered for this number of periods.
@@ -86,7 +84,7 @@ async fn look_after<E: DaemonEnv>(node: &Node<E>, turn: &Mutex<()>, place: usize
     let period = period_of(&node.options, level);
     let (look, retry) = (LOOK_MAX.min(period / 10), RETRY_MIN.min(period / 10));
     let mut stride = LastRead::default();
-    let mut failed: BTreeMap<GroupId, Retry> = BTreeMap::new();
+    let mut failures = Failures::default();
     loop {
         let changed = node.scrub.orders.changed();
         let Some((disk, store)) = node.disks.serving(place).filter(|_| node.membership.map().version > 0)
@@ -94,7 +92,7 @@ async fn look_after<E: DaemonEnv>(node: &Node<E>, turn: &Mutex<()>, place: usize
             clock.sleep(node.options.disk_retry.min(period)).await;
             continue;
         };
-        let next = choose(node, disk, &store, level, &failed).unwrap_or_else(|error| {
+        let next = choose(node, disk, &store, level, &failures).unwrap_or_else(|error| {
             debug!(%disk, %error, "disk cannot be read");
             Next::Wait(retry)
         });
@@ -102,10 +100,10 @@ async fn look_after<E: DaemonEnv>(node: &Node<E>, turn: &Mutex<()>, place: usize
             Next::Read(group, urgency) => {
                 let mut reader = Reader { node, turn, disk, store, level, urgency, stride: &mut stride };
                 match reader.read(group).await {
-                    Ok(()) => drop(failed.remove(&group)),
+                    Ok(()) => failures.succeeded(group),
                     Err(error) => {
                         debug!(%disk, %group, ?level, %error, "group not read whole, will be tried again");
-                        failed.entry(group).or_default().fail(clock.now(), retry, RETRY_MAX.min(period / 10));
+                        failures.failed(group, clock.now(), retry, RETRY_MAX.min(period / 10));
                     }
                 }
                 continue;
@@ -125,7 +123,7 @@ fn choose<E: DaemonEnv>(
     disk: DiskId,
     store: &StoreOf<E>,
     level: Level,
-    failed: &BTreeMap<GroupId, Retry>,
+    failures: &Failures,
 ) -> Result<Next, StoreError> {
     let (map, order) = (node.membership.map(), node.scrub.orders.of(disk));
     let uuid = store.superblock().uuid;
@@ -144,19 +142,13 @@ fn choose<E: DaemonEnv>(
     let read = |group: GroupId| {
         (group, Timestamp::from_millis(node.scrub.memory.progress(uuid, group, level).read_ms))
     };
-    let now = node.env.clock().now();
-    let waits = |group: &GroupId| failed.get(group).is_some_and(|retry| retry.waits(now));
-    let groups = groups.into_iter().filter(|group| !waits(group)).map(read);
     let since = order.filter(|order| order.asks_for(level)).map(|order| order.since);
     if since.is_none() && period_of(&node.options, level) == Duration::MAX {
         return Ok(Next::Wait(LOOK_MAX));
     }
     let hurries = level == Level::Shards;
-    Ok(schedule::next(
-        groups,
-        since,
-        node.membership.leader.cluster_now(),
-        period_of(&node.options, level),
-        hurries,
-    ))
+    let (now, period) = (node.membership.leader.cluster_now(), period_of(&node.options, level));
+    Ok(failures.choose(groups, node.env.clock().now(), |groups| {
+        schedule::next(groups.iter().copied().map(read), since, now, period, hurries)
+    }))
 }

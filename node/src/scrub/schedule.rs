@@ -4,9 +4,13 @@
 //! spread as they were, and a restart changes nothing. Late groups are read as fast as the limit allows. So are shards that were
 //! never read, since nothing is known of their state. Groups that are on time are read at an even rate over the period.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use env::Monotonic;
 use proto::{GroupId, Timestamp};
+
+use crate::retry::Retry;
 
 /// A time that is further ahead than this comes from a clock that was wrong.
 const AHEAD_MAX: Duration = Duration::from_mins(10);
@@ -54,6 +58,46 @@ pub(super) fn next(
     match interval(period).checked_sub(age).filter(|left| !left.is_zero()) {
         Some(left) => Next::Wait(left),
         None => Next::Read(group, Urgency::OnTime),
+    }
+}
+
+/// The groups whose last reading has failed. They stay the oldest, so by age alone a few of them could take every turn.
+#[derive(Debug, Default)]
+pub(super) struct Failures {
+    retries: BTreeMap<GroupId, Retry>,
+    has_just_failed: bool,
+}
+
+impl Failures {
+    pub(super) fn succeeded(&mut self, group: GroupId) {
+        self.has_just_failed = false;
+        self.retries.remove(&group);
+    }
+
+    /// Begins a back-off between `min` and `max`.
+    pub(super) fn failed(&mut self, group: GroupId, now: Monotonic, min: Duration, max: Duration) {
+        self.has_just_failed = true;
+        self.retries.entry(group).or_default().fail(now, min, max);
+    }
+
+    /// Failed groups come first, in the order in which their back-offs have ended. But after each failure, one of the other
+    /// groups has its turn if `schedule` finds one due.
+    pub(super) fn choose(
+        &self,
+        groups: Vec<GroupId>,
+        now: Monotonic,
+        schedule: impl Fn(&[GroupId]) -> Next,
+    ) -> Next {
+        let is_due = |next: &Next| matches!(next, Next::Read(..));
+        let (mut failed, others): (Vec<_>, Vec<_>) =
+            groups.into_iter().partition(|group| self.retries.contains_key(group));
+        let other = schedule(&others);
+        if self.has_just_failed && is_due(&other) {
+            return other;
+        }
+        failed.retain(|group| !self.retries[group].waits(now));
+        failed.sort_by_key(|group| self.retries[group].not_before());
+        failed.into_iter().map(|group| schedule(&[group])).find(is_due).unwrap_or(other)
     }
 }
 
@@ -110,6 +154,30 @@ mod tests {
         let groups = [(1, at(10)), (2, at(60))];
         assert_eq!(after(&groups, Some(at(30))), Next::Read(GroupId(2), Urgency::Ordered));
         assert_eq!(after(&groups, Some(at(60))), Next::Wait(Duration::from_secs(740)));
+    }
+
+    /// Groups 1 and 2 always fail, and each attempt outlasts the back-off. Group 3 fails once.
+    #[test]
+    fn failing_groups_leave_turns_to_the_others() {
+        let second = Duration::from_secs(1);
+        let mut read = BTreeMap::from_iter((1..=6).map(|group| (GroupId(group), Timestamp::ZERO)));
+        let (mut failures, mut now, mut turns) = (Failures::default(), Monotonic::default(), Vec::new());
+        for _ in 0..12 {
+            let schedule =
+                |groups: &[GroupId]| next(groups.iter().map(|it| (*it, read[it])), None, NOW, PERIOD, true);
+            let Next::Read(group, _) = failures.choose(read.keys().copied().collect(), now, schedule) else {
+                break;
+            };
+            now = now.after(2 * second);
+            if group.0 < 3 || group.0 == 3 && !turns.contains(&3) {
+                failures.failed(group, now, second, second);
+            } else {
+                failures.succeeded(group);
+                read.insert(group, NOW);
+            }
+            turns.push(group.0);
+        }
+        assert_eq!(turns, [1, 2, 3, 4, 1, 5, 2, 6, 3, 1, 2, 1]);
     }
 
     /// A clock that was far ahead does not keep a group from being read. A clock that is a little ahead does not matter.
