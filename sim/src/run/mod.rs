@@ -247,6 +247,9 @@ async fn import(cluster: &Cluster, importer: &Importer) {
             cluster.findings.excuse(Excuse::NoRoom);
             return importer.is_postponed.store(true, Ordering::Relaxed);
         }
+        Err(_) if importer.is_ahead_of_cluster() => {
+            return importer.is_postponed.store(true, Ordering::Relaxed);
+        }
         Err(error) => return report(Kind::Liveness, with_causes(&*error)),
     }
     // The clocks of the source and of the cluster have to agree on the order of the steps.

@@ -29,7 +29,7 @@ const BUCKET: &str = "share";
 
 /// The source, and the machine on which an operator imports.
 pub struct Importer {
-    /// The cluster was full, so the last import has to follow the healing.
+    /// The cluster was full or its clock was behind, so the last import has to follow the healing.
     pub(crate) is_postponed: AtomicBool,
     /// The bucket that is imported.
     pub source: Store,
@@ -99,6 +99,12 @@ impl Importer {
         let ((), worked) = tokio::join!(biased; writers, operator);
         self.source.state.lock().is_faulty = false;
         worked
+    }
+
+    /// Whether a clock of a metadata server has jumped back behind the newest version, which the cluster may then refuse.
+    pub(crate) fn is_ahead_of_cluster(&self) -> bool {
+        let last_ms = self.source.state.lock().last_ms;
+        self.cluster.metas().iter().any(|meta| meta.process.host().wall_ms() < last_ms)
     }
 
     /// Runs an import, which has to complete the copy.

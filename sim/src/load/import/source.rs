@@ -64,7 +64,7 @@ pub struct State {
     /// The ranges of all downloads.
     pub reads: Vec<Range<u64>>,
     down_until: Duration,
-    last_ms: u64,
+    pub(super) last_ms: u64,
 }
 
 /// Clones are the same store. With versions, it also has object lock.
