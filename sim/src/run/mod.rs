@@ -241,16 +241,15 @@ async fn import(cluster: &Cluster, importer: &Importer) {
     }
     let finished =
         cluster.persist(HEALING_LIMIT, Duration::from_secs(3), async || importer.finish(true).await);
-    match finished.await {
-        Ok(()) => {}
-        Err(error) if with_causes(&*error).contains(ErrorCode::ClusterFull.name()) => {
+    if let Err(failure) = finished.await.map_err(|error| with_causes(&*error)) {
+        if failure.contains(ErrorCode::ClusterFull.name()) {
             cluster.findings.excuse(Excuse::NoRoom);
-            return importer.is_postponed.store(true, Ordering::Relaxed);
+        } else if importer.is_too_early(&failure) {
+            cluster.findings.excuse(Excuse::SourceAhead);
+        } else {
+            return report(Kind::Liveness, failure);
         }
-        Err(_) if importer.is_ahead_of_cluster() => {
-            return importer.is_postponed.store(true, Ordering::Relaxed);
-        }
-        Err(error) => return report(Kind::Liveness, with_causes(&*error)),
+        return importer.is_postponed.store(true, Ordering::Relaxed);
     }
     // The clocks of the source and of the cluster have to agree on the order of the steps.
     let has_right_clocks =

@@ -20,6 +20,8 @@ excuses! {
     NoRoom = "no-room",
     /// A resumable put was refused, because the cluster began at level 1 or the upload has ended.
     NoUpload = "no-upload",
+    /// An import is incomplete while cluster time is behind the newest version of the source.
+    SourceAhead = "source-ahead",
     /// Beyond the promises, an object has too few shards. It cannot be read or repaired.
     TooFewShards = "too-few-shards",
     /// After a power loss, the logs have entries that no server has applied again, so the true state is not known.

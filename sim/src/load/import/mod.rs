@@ -19,6 +19,7 @@ use vault::{Link, Rows};
 use super::gateway;
 use crate::world::cluster::{Cluster, PROFILE, TENANT};
 use crate::world::fault_class::FaultClass;
+use crate::world::oracle;
 use crate::world::process::lock;
 use crate::world::verdict::{Checked, Kind};
 use source::{Attributes, Store, Version};
@@ -101,10 +102,12 @@ impl Importer {
         worked
     }
 
-    /// Whether a clock of a metadata server has jumped back behind the newest version, which the cluster may then refuse.
-    pub(crate) fn is_ahead_of_cluster(&self) -> bool {
+    /// Whether an import has failed for the time of a version, while a jump of the clocks keeps cluster time behind the source.
+    pub(crate) fn is_too_early(&self, failure: &str) -> bool {
         let last_ms = self.source.state.lock().last_ms;
-        self.cluster.metas().iter().any(|meta| meta.process.host().wall_ms() < last_ms)
+        failure.contains("check the clocks of both sides")
+            && self.cluster.plan.has(FaultClass::ClockJump)
+            && oracle::latest(&self.cluster).is_some_and(|it| it.machine.totals().cluster_time_ms < last_ms)
     }
 
     /// Runs an import, which has to complete the copy.
