@@ -34,7 +34,8 @@ pub(super) async fn watch<E: DaemonEnv>(service: Service<E>) {
 
 impl<E: DaemonEnv> ServerState<E> {
     /// Notes that this leader takes heartbeats, and returns the time. [`watch`] calls this in each turn, and never waits for Raft.
-    /// So a longer gap means that the leader stood still or had no majority, and the silence of nodes then proves nothing.
+    /// So a gap beyond a call's timeout plus `suspect_after` means that the leader stood still or had no majority. The silence of
+    /// nodes then proves nothing.
     pub(super) fn note_listening(&self, term: u64) -> Monotonic {
         let now = self.env.clock().now();
         let gap = now.since(std::mem::replace(&mut self.leader_state(term).listened_at, now));

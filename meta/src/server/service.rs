@@ -256,7 +256,8 @@ impl<E: DaemonEnv> ServerState<E> {
     /// Drops the information that was received in this term. A leader without a live majority refuses heartbeats, so missing
     /// heartbeats prove nothing. Once it has a majority again, it begins to listen as a new leader does.
     pub(super) fn forget_heartbeats(&self, term: u64) {
-        *self.leader_state(term) = LeaderState::new(term, &self.options, self.env.clock().now());
+        let mut leader_state = self.leader_state(term);
+        *leader_state = LeaderState::new(leader_state.term, &self.options, self.env.clock().now());
     }
 
     pub(super) fn bootstrapped(&self) -> Result<(), Failure> {
