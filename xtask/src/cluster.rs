@@ -14,6 +14,9 @@ use serde_json::Value;
 
 use crate::{procfs, run};
 
+const SCRUBBED_WITHIN: Duration = Duration::from_mins(20);
+const SCRUB_POLL_INTERVAL: Duration = Duration::from_secs(10);
+
 /// A running cluster. Dropping it stops the cluster.
 pub(crate) struct Cluster {
     bin: PathBuf,
@@ -159,11 +162,11 @@ impl Cluster {
     }
 
     /// Waits until the first scrub of each disk has ended.
-    pub(crate) fn wait_scrubbed(&self, timeout: Duration) -> anyhow::Result<()> {
+    pub(crate) fn wait_scrubbed(&self) -> anyhow::Result<()> {
         let start = Instant::now();
         while self.status()?["not_known"].as_array().is_none_or(|disks| !disks.is_empty()) {
-            ensure!(start.elapsed() < timeout, "the first scrub does not end");
-            std::thread::sleep(Duration::from_secs(10));
+            ensure!(start.elapsed() < SCRUBBED_WITHIN, "the first scrub does not end");
+            std::thread::sleep(SCRUB_POLL_INTERVAL);
         }
         Ok(())
     }

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
@@ -58,7 +57,7 @@ pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
     println!("{}; 16 in flight; counts of the whole machine for each operation", machine());
     let _probes = Probes::add(bin)?;
     let cluster = Cluster::start(bin, &dir.join("cluster"), &SHAPE)?;
-    cluster.wait_scrubbed(Duration::from_mins(20))?;
+    cluster.wait_scrubbed()?;
     let mut rows = Vec::new();
     for case in cases(&SIZES) {
         let mut row = vec![title(case)];

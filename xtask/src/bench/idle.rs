@@ -17,7 +17,6 @@ const SHAPE: [&str; 6] = ["--racks", "5", "--nodes-per-rack", "3", "--disks", "1
 const DISKS_OF_NODE: u32 = 20;
 const DISK_MIB: u64 = 64;
 const WINDOW: Duration = Duration::from_secs(30);
-const SCRUBBED_WITHIN: Duration = Duration::from_mins(20);
 
 pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
     let cluster = start(bin, &dir.join("cluster"))?;
@@ -25,7 +24,7 @@ pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
     // The scrub of a disk looks for new slots once a minute.
     thread::sleep(Duration::from_mins(1));
     let scrubbing = measure(&cluster, "during the first scrub")?;
-    cluster.wait_scrubbed(SCRUBBED_WITHIN.saturating_sub(began.elapsed()))?;
+    cluster.wait_scrubbed()?;
     let (scrubbed_s, idle) = (began.elapsed().as_secs(), measure(&cluster, "idle")?);
     let groups = &cluster.status()?["redundancy"]["groups"];
     println!("{}; {groups} groups; the first scrub has ended after {scrubbed_s} s", machine());
