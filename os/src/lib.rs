@@ -17,6 +17,7 @@
 //! | `net` | `Host`, certificates, TLS over TCP, QUIC |
 //! | `aws-lc` | a second cryptographic library: faster on some processors |
 //! | `disks`, `kv`, `daemon` | disks for shards; key-value stores; a `Host` that has both |
+//! | `files` | files that are complete and durable when they get their name |
 //! | `authority` | the cluster's certificate authority |
 //! | `http` | HTTP for gateways, metrics and the status page |
 
@@ -35,6 +36,8 @@ pub mod credentials;
 #[cfg(feature = "disks")]
 pub mod disk;
 mod fatal;
+#[cfg(feature = "files")]
+pub mod file;
 #[cfg(any(feature = "disks", feature = "kv"))]
 mod flush;
 #[cfg(any(feature = "disks", feature = "kv"))]

@@ -20,8 +20,9 @@ use tokio::net::TcpStream;
 
 use super::{
     AuthorityError, CERTIFICATE_MODE, KEY_MODE, invalid, io_error, is_same_certificate, new_key, read,
-    replace, write_new, write_temporary,
+    write_new,
 };
+use crate::file::NewFile;
 use crate::{Certificate, CredentialPaths, Credentials, signature};
 
 /// The time limit of a request and its reply.
@@ -132,13 +133,13 @@ fn install(
     pem: &str,
     fits: impl Fn(&Certificate) -> bool,
 ) -> Result<(), AuthorityError> {
-    let file = write_temporary(&paths.certificate, pem.as_bytes(), CERTIFICATE_MODE)
+    let file = NewFile::beside(&paths.certificate, pem.as_bytes(), CERTIFICATE_MODE)
         .map_err(|error| io_error(&paths.certificate, error))?;
     let trial = CredentialPaths { certificate: file.path().to_owned(), ..paths.clone() };
     if !fits(trial.credentials().map_err(|error| remote(address, error))?.certificate()) {
         return Err(remote(address, "it has sent another certificate"));
     }
-    replace(&paths.certificate, pem.as_bytes(), CERTIFICATE_MODE)
+    file.replace(&paths.certificate).map_err(|error| io_error(&paths.certificate, error))
 }
 
 async fn ask(address: &str, request: Request) -> Result<wire::CertificateReply, AuthorityError> {

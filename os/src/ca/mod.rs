@@ -13,11 +13,9 @@ mod serve;
 pub use enrol::{Token, join, renew};
 pub use serve::serve;
 
-use std::fs::{self, File, Permissions};
-use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+use std::{fs, io};
 
 use env::{Clock, Rng};
 use proto::{Identity, Serial};
@@ -27,7 +25,6 @@ use rcgen::{
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use tempfile::{NamedTempFile, PersistError};
 use time::OffsetDateTime;
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
@@ -35,6 +32,7 @@ use x509_cert::der::Decode;
 use crate::certificate::{URI_SCHEME, server_name};
 use crate::clock::OsClock;
 use crate::credentials::CredentialPaths;
+use crate::file::NewFile;
 use crate::rng::OsRng;
 use crate::text;
 
@@ -384,11 +382,9 @@ fn read(path: &Path) -> Result<String, AuthorityError> {
 
 /// Writes a file that does not exist yet. The file appears as a whole, and no existing file is replaced.
 fn write_new(path: &Path, bytes: &[u8], mode: u32) -> Result<(), AuthorityError> {
-    write_durably(path, bytes, mode, |file| file.persist_noclobber(path)).map_err(|error| {
-        match error.kind() {
-            io::ErrorKind::AlreadyExists => AuthorityError::Exists { path: path.to_owned() },
-            _ => io_error(path, error),
-        }
+    NewFile::beside(path, bytes, mode).and_then(|file| file.place(path)).map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => AuthorityError::Exists { path: path.to_owned() },
+        _ => io_error(path, error),
     })
 }
 
@@ -398,31 +394,9 @@ fn write_new(path: &Path, bytes: &[u8], mode: u32) -> Result<(), AuthorityError>
 ///
 /// When the file cannot be written.
 pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), AuthorityError> {
-    write_durably(path, bytes, mode, |file| file.persist(path)).map_err(|error| io_error(path, error))
-}
-
-fn write_durably(
-    path: &Path,
-    bytes: &[u8],
-    mode: u32,
-    rename: impl FnOnce(NamedTempFile) -> Result<File, PersistError>,
-) -> io::Result<()> {
-    let file = write_temporary(path, bytes, mode)?;
-    file.as_file().sync_all()?;
-    rename(file)?;
-    File::open(directory_of(path))?.sync_all()
-}
-
-/// A file beside `path`, which is removed when it is dropped.
-fn write_temporary(path: &Path, bytes: &[u8], mode: u32) -> io::Result<NamedTempFile> {
-    let mut file =
-        tempfile::Builder::new().permissions(Permissions::from_mode(mode)).tempfile_in(directory_of(path))?;
-    file.write_all(bytes)?;
-    Ok(file)
-}
-
-fn directory_of(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    NewFile::beside(path, bytes, mode)
+        .and_then(|file| file.replace(path))
+        .map_err(|error| io_error(path, error))
 }
 
 fn io_error(path: &Path, error: io::Error) -> AuthorityError {

@@ -306,7 +306,5 @@ pub(super) fn paths(dir: impl AsRef<Path>, name: &str) -> CredentialPaths {
 
 pub(super) fn write_toml(file: &Path, value: &impl Serialize) -> anyhow::Result<()> {
     let text = toml::to_string_pretty(value).context("cannot write TOML")?;
-    let unfinished = file.with_extension("tmp");
-    fs::write(&unfinished, text).with_context(|| format!("cannot write {}", unfinished.display()))?;
-    fs::rename(&unfinished, file).with_context(|| format!("cannot write {}", file.display()))
+    Ok(os::ca::replace(file, text.as_bytes(), 0o666)?)
 }

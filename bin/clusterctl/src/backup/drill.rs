@@ -140,7 +140,7 @@ pub(super) async fn keys_so_far(
     };
     // The handler of the signal stays for the life of the process, and the caller may work for hours.
     drop(scratch);
-    crate::part::end_on_signals();
+    crate::signals::end_on_signals();
     keys
 }
 

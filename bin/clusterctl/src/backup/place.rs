@@ -11,10 +11,11 @@ use env::Kvs;
 use indicatif::ProgressBar;
 use meta::raft::Restore;
 use os::Host;
+use os::file::directory_of;
 use proto::ObjectKey;
 use tokio::io::AsyncReadExt;
 
-use crate::new_file::{NewFile, parent};
+use crate::new_file::{self, cannot_write};
 use crate::{Session, object, progress};
 
 /// Bytes of one read.
@@ -135,12 +136,13 @@ impl Place {
         let mut source = Counted(writer, progress::transfer("backing up"));
         match self {
             Self::Directory(directory) => {
-                let mut file = NewFile::create(directory)?;
+                let path = directory.join(name.to_string());
+                let mut file = new_file::create(directory, 0o666)?;
                 while let Some(piece) = source.read(PIECE_BYTES).await? {
-                    file.write(&piece)?;
+                    file.write(&piece).with_context(cannot_write(&path))?;
                 }
                 // A file with this name has the same state.
-                file.finish(&directory.join(name.to_string()))?;
+                new_file::finish(file, &path)?;
                 Ok(source.1.position())
             }
             Self::Bucket(bucket, prefix) => {
@@ -169,7 +171,7 @@ impl Chain {
     pub(super) async fn find(session: &Session, path: &Path, in_cluster: bool) -> anyhow::Result<Self> {
         let last = path.file_name().and_then(|name| Name::parse(name.to_str()?));
         let place =
-            Place::open(session, if last.is_some() { parent(path) } else { path }, in_cluster).await?;
+            Place::open(session, if last.is_some() { directory_of(path) } else { path }, in_cluster).await?;
         let mut names = place.names().await?;
         if let Some(last) = last {
             names.retain(|name| name.cluster == last.cluster && *name <= last);

@@ -12,6 +12,7 @@ use backup::losses::{self, Losses};
 use env::rpc::{Caller, Local};
 use env::{Clock, Env};
 use meta::raft::Restore;
+use os::file::directory_of;
 use os::kv::OsKvs;
 use os::{CredentialPaths, Host, HostOptions};
 use proto::text::hex;
@@ -22,7 +23,6 @@ use serde_json::json;
 use super::place::Chain;
 use super::removals::Removals;
 use super::{KeyFile, discarded};
-use crate::new_file::parent;
 use crate::output::{Format, count, line, size};
 use crate::question::ask;
 use crate::status::time;
@@ -151,7 +151,7 @@ impl Server {
         for path in
             [&mut config.tls.ca, &mut config.tls.certificate, &mut config.tls.key, &mut config.meta.data]
         {
-            *path = parent(&self.server).join(&*path);
+            *path = directory_of(&self.server).join(&*path);
         }
         Ok(config)
     }

@@ -6,7 +6,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use crate::output::note;
-use crate::part::is_ignored;
+use crate::signals::is_ignored;
 
 /// Tells whether a signal has interrupted the measurement.
 pub(super) struct Interrupt(watch::Receiver<bool>);

@@ -1,17 +1,15 @@
 //! The sealing key file. It is replaced in one step, and no copy of it is left behind, since an erasure has to find all copies.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, fchown};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use os::file::NewFile;
 use proto::Timestamp;
 use proto::wire::TenantKeys;
 use s3::{KeyId, KeyRing};
 
 use crate::Session;
-use crate::new_file::parent;
 use crate::protect::parse_time;
 
 /// The content of a sealing key file.
@@ -79,12 +77,13 @@ impl KeyFile {
         KeyRing::parse(&text)?;
         let write = || {
             let path = self.path.canonicalize()?;
-            let directory = File::open(parent(&path))?;
             let old = File::open(&path)?;
             old.try_lock().context("another command is changing it")?;
             ensure!(os::text::read(&path)? == self.stored, "it has changed meanwhile, so repeat the command");
-            replace(&path, &text)?;
-            Ok(directory.sync_all()?)
+            crate::signals::end_on_signals();
+            let mut new = NewFile::successor_of(&path).context("cannot create a file beside it")?;
+            new.write(text.as_bytes())?;
+            Ok(new.replace(&path)?)
         };
         write().with_context(|| format!("cannot replace {}", self.path.display()))?;
         self.stored = text;
@@ -98,21 +97,6 @@ fn erasure_comment(id: u64) -> String {
 
 fn retirement_comment(id: KeyId) -> String {
     format!("# {id} was retired at ")
-}
-
-/// Keeps the owner and the mode. The temporary name is fixed, so the next call removes the file of a killed one.
-fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let old = path.metadata()?;
-    let temporary = path.with_added_extension("cadole-new");
-    fs::remove_file(&temporary)
-        .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
-    let name = temporary.file_name().unwrap_or_default();
-    let mut new = tempfile::Builder::new().prefix(name).rand_bytes(0).tempfile_in(parent(path))?;
-    fchown(&new, Some(old.uid()), Some(old.gid()))?;
-    new.as_file().set_permissions(old.permissions())?;
-    new.write_all(text.as_bytes())?;
-    new.as_file().sync_all()?;
-    Ok(new.persist(path).map(drop)?)
 }
 
 /// The flag of the commands that read old data, and can do a part of their work without any key.
@@ -137,7 +121,8 @@ impl OptionalRing {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{PermissionsExt, symlink};
+    use std::fs;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
     use os::rng::OsRng;
 

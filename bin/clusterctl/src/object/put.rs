@@ -131,7 +131,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
 
 /// Waits for a signal, unless the parent process has had it ignored.
 async fn stop_signal(number: i32) -> i32 {
-    if !crate::part::is_ignored(number)
+    if !crate::signals::is_ignored(number)
         && let Ok(mut signal) = signal(SignalKind::from_raw(number))
         && signal.recv().await.is_some()
     {

@@ -1,6 +1,6 @@
 //! Files as targets of objects.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -8,17 +8,17 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
+use os::file::{NewFile, directory_of};
 use proto::ObjectKey;
 
 use super::attributes::Attributes;
-use crate::new_file::parent;
-use crate::part::{self, Part};
+use crate::new_file::{self, cannot_write};
 
 /// A file that gets its name only when it is complete. An existing pipe or device, such as `/dev/null`, is written to directly.
 pub(super) struct FileTarget {
     file: Arc<File>,
-    /// The temporary name of the file.
-    part: Option<Part>,
+    /// The same file, unless it is a pipe or a device.
+    new: Option<NewFile>,
     path: PathBuf,
     attributes: Attributes,
 }
@@ -36,15 +36,13 @@ impl FileTarget {
         // A symbolic link stays, and its target is replaced.
         let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
         if path.exists() && !path.is_file() {
-            let file = File::options().write(true).open(&path);
-            let file = file.with_context(|| format!("cannot write {}", path.display()))?;
-            return Ok(Self { file: Arc::new(file), part: None, path, attributes: Attributes::default() });
+            let file = File::options().write(true).open(&path).with_context(cannot_write(&path))?;
+            return Ok(Self { file: Arc::new(file), new: None, path, attributes: Attributes::default() });
         }
-        let directory = parent(&path);
-        fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
-        let made = part::create(directory, attributes.permissions());
-        let (file, part) = made.with_context(|| format!("cannot write {}", path.display()))?;
-        Ok(Self { file: Arc::new(file), part: Some(part), path, attributes })
+        let new = new_file::create(directory_of(&path), attributes.permissions())
+            .with_context(cannot_write(&path))?;
+        let file = new.as_file().try_clone().with_context(cannot_write(&path))?;
+        Ok(Self { file: Arc::new(file), new: Some(new), path, attributes })
     }
 
     /// Appends `bytes`.
@@ -55,7 +53,7 @@ impl FileTarget {
     pub(super) async fn write(&mut self, bytes: Bytes) -> anyhow::Result<()> {
         let file = self.file.clone();
         let written = tokio::task::spawn_blocking(move || (&*file).write_all(&bytes)).await?;
-        written.with_context(|| format!("cannot write {}", self.path.display()))
+        written.with_context(cannot_write(&self.path))
     }
 
     /// Sets the time of the file, and gives it its final name.
@@ -66,8 +64,8 @@ impl FileTarget {
     pub(super) fn finish(self) -> anyhow::Result<()> {
         // An error is ignored: the bytes are stored even if the file system cannot store the time.
         let _ = self.attributes.set_time(&self.file);
-        let renamed = self.part.map_or(Ok(()), |part| part.replace(&self.path));
-        renamed.with_context(|| format!("cannot write {}", self.path.display()))
+        let renamed = self.new.map_or(Ok(()), |new| new.replace_without_flush(&self.path));
+        renamed.with_context(cannot_write(&self.path))
     }
 }
 
@@ -95,6 +93,7 @@ pub(super) fn file_for(target: &Path, key: &ObjectKey) -> anyhow::Result<PathBuf
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::fs;
     use std::os::unix::fs::MetadataExt;
 
     use super::*;

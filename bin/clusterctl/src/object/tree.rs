@@ -6,8 +6,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-
-use crate::part::is_part;
+use os::file::is_unfinished;
 
 /// The kind of an entry that is a directory without entries.
 pub(super) const EMPTY_DIRECTORY: &str = "empty directory";
@@ -87,7 +86,7 @@ impl Tree {
             };
             match entry.file_type() {
                 Ok(kind) if kind.is_dir() => directories.push(entry.path()),
-                Ok(_) if is_part(&entry.file_name()) => {
+                Ok(_) if is_unfinished(&entry.file_name()) => {
                     self.left_out.push(LeftOut { path: entry.path(), kind: UNFINISHED_COPY });
                 }
                 Ok(kind) if kind.is_file() => self.add_file(root, &entry),

@@ -176,7 +176,8 @@ fn show(session: &Session, protection: &wire::ProtectionStatus) {
 /// A time needs its zone: an hour's error would restore the wrong objects.
 pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ").replace(',', ".").to_uppercase();
-    // `jiff` refuses the last day of the year 9999, which scripts give for "no end".
+    // The releases accept the syntax of `chrono`. `jiff` refuses some of its offsets, and the last day of the year 9999, which
+    // scripts give for "no end".
     let other = |format| chrono::DateTime::parse_from_str(&text.replacen('T', " ", 1), format);
     let time = chrono::DateTime::parse_from_rfc3339(&text)
         .or_else(|_| other("%F %T%.f %#z"))

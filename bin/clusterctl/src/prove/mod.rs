@@ -9,13 +9,14 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use os::file::directory_of;
 use os::{Host, HostOptions};
 use proof::{Checkpoint, Options, Progress, Prover, SignedReport, Verdict};
 use proto::{Identity, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::new_file::{self, Finished, NewFile, parent};
+use crate::new_file::{self, Finished};
 use crate::resume::ProgressFile;
 use crate::task::Rate;
 use crate::{EXIT_NOT_WHOLE, EXIT_UNREADABLE, Session, output, progress};
@@ -202,7 +203,7 @@ pub(crate) fn check_new(path: &Path) -> anyhow::Result<()> {
         !path.to_string_lossy().ends_with('/'),
         "give --report the name of a file, and not of a directory"
     );
-    NewFile::create(parent(path)).map(drop)
+    new_file::create(directory_of(path), 0o666).map(drop)
 }
 
 /// Writes the report, if a file is wanted. A failure is printed and returns false, so that the result is still shown.

@@ -15,7 +15,7 @@ use s3::Keychain;
 
 use super::decrypt::Decryption;
 use super::paths::place;
-use crate::new_file::{Finished, NewFile};
+use crate::new_file::{self, Finished, cannot_write};
 use crate::offline::PRIORITY;
 use crate::offline::disks::OfflineDisk;
 use crate::progress::bar;
@@ -130,9 +130,12 @@ impl<'a> Writer<'a> {
     }
 
     async fn write(&mut self, tenant: &str, version: &Version, path: &Path) -> anyhow::Result<Finished> {
-        let mut file = NewFile::create(self.root.as_deref().unwrap_or(Path::new(".")))?;
-        self.each_piece(tenant, version, |piece| file.write(piece).map(|()| true)).await?;
-        file.finish(path)
+        let mut file = new_file::create(self.root.as_deref().unwrap_or(Path::new(".")), 0o666)?;
+        self.each_piece(tenant, version, |piece| {
+            file.write(piece).with_context(cannot_write(path)).map(|()| true)
+        })
+        .await?;
+        new_file::finish(file, path)
     }
 
     /// Compares an existing file with the version. Returns `Done` if the bytes are equal.
