@@ -1,137 +1,81 @@
-//! Records acknowledged operations, and compares them with the objects in a bucket.
+//! The objects that a test has put, and their check.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
 
-use client::{Bucket, GetError};
+use client::{Bucket, Receipt};
 use futures_util::{StreamExt, stream};
+use history::{Condition, Key, Outcome};
+use load::{Book, Content, Library, PLAIN, lock};
 use os::Host;
 
-use crate::Content;
+use crate::TIMEOUT;
 
-/// The expected content of each key. A key has only one writer at a time.
-#[derive(Debug, Default)]
-pub struct Ledger {
-    keys: BTreeMap<String, Entry>,
-}
+/// The record of all operations on one bucket.
+pub struct Ledger(Arc<Book>);
 
-#[derive(Debug, Default)]
-struct Entry {
-    acknowledged: Option<Content>,
-    /// Requested puts without an acknowledgement. Each of them may exist or not.
-    open: Vec<Content>,
-}
-
-/// The result of reading all objects back.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Verdict {
-    /// Number of objects that match their acknowledged content.
-    pub right: usize,
-    /// Number of unacknowledged puts that created a complete object.
-    pub whole_unacknowledged: usize,
-    /// Number of unacknowledged puts that left no object.
-    pub absent_unacknowledged: usize,
-    /// One line for each broken promise.
-    pub wrong: Vec<String>,
+impl Default for Ledger {
+    fn default() -> Self {
+        Self(Arc::new(Book::new(Instant::now())))
+    }
 }
 
 impl Ledger {
-    /// Creates an empty ledger.
-    pub fn new() -> Self {
-        Self::default()
+    /// Puts an object, which has to succeed.
+    pub async fn put(&self, bucket: &Bucket<Host>, name: &str, size: u64) -> Receipt {
+        let put = self.client(bucket, 0).put(&key(name), size, Condition::Any).await;
+        put.unwrap_or_else(|error| panic!("put {name}: {error:#}")).expect("a put without a condition")
     }
 
-    /// Puts and records an object of each size, `at_once` at a time.
-    pub async fn fill(
-        &mut self,
-        bucket: &Bucket<Host>,
-        sizes: impl IntoIterator<Item = u64>,
-        at_once: usize,
-    ) {
-        let puts = (self.keys.len() as u64..).zip(sizes).map(|(number, size)| async move {
-            let name = format!("fill/{number}");
-            let content = Content::new(number, size);
-            crate::put(bucket, &name, content).await.expect("a put of a cluster that can serve");
-            (name, content)
-        });
-        let mut puts = stream::iter(puts).buffer_unordered(at_once);
-        while let Some((name, content)) = puts.next().await {
-            self.acknowledge(&name, content);
-        }
+    /// Puts an object of each size, `at_once` at a time.
+    pub async fn fill(&self, bucket: &Bucket<Host>, sizes: impl IntoIterator<Item = u64>, at_once: usize) {
+        let put = async |(number, size)| {
+            self.put(bucket, &format!("fill/{number}"), size).await;
+        };
+        stream::iter((self.operation_count()..).zip(sizes)).for_each_concurrent(at_once, put).await;
     }
 
-    pub(crate) fn key_count(&self) -> usize {
-        self.keys.len()
-    }
-
-    /// Records the start of a put.
-    pub fn begin(&mut self, key: &str, content: Content) {
-        self.keys.entry(key.to_owned()).or_default().open.push(content);
-    }
-
-    /// Records the acknowledgement of a put.
-    pub fn acknowledge(&mut self, key: &str, content: Content) {
-        let entry = self.keys.entry(key.to_owned()).or_default();
-        entry.open.retain(|open| *open != content);
-        entry.acknowledged = Some(content);
-    }
-
-    /// Records the acknowledgement of a delete: the key has no object.
-    pub fn delete(&mut self, key: &str) {
-        self.keys.insert(key.to_owned(), Entry::default());
-    }
-
-    /// Keys with an acknowledged object, and their contents.
-    pub fn acknowledged(&self) -> impl Iterator<Item = (&str, Content)> {
-        self.keys.iter().filter_map(|(key, entry)| Some((key.as_str(), entry.acknowledged?)))
-    }
-
-    /// Reads every key back, several at a time.
-    pub async fn read_back(&self, bucket: &Bucket<Host>) -> Verdict {
-        let reads =
-            self.keys.iter().map(|(key, entry)| async move { (key, entry, crate::get(bucket, key).await) });
-        let mut verdict = Verdict::default();
-        let mut reads = stream::iter(reads).buffer_unordered(6);
-        while let Some((key, entry, read)) = reads.next().await {
-            verdict.judge(key, entry, read.as_deref());
-        }
-        verdict
-    }
-
-    /// Reads every key back, and fails if any object breaks its promise.
+    /// Reads every key back, and fails if a read fails or the history of any key is impossible.
     pub async fn check(&self, bucket: &Bucket<Host>, when: &str) {
-        let verdict = self.read_back(bucket).await;
-        assert!(
-            verdict.wrong.is_empty(),
-            "{when}: {} of {} keys are wrong:\n{}",
-            verdict.wrong.len(),
-            self.keys.len(),
-            verdict.wrong.join("\n")
-        );
-        eprintln!(
-            "{when}: {} objects right; unacknowledged: {} whole, {} absent",
-            verdict.right, verdict.whole_unacknowledged, verdict.absent_unacknowledged
-        );
+        let client = self.client(bucket, 0);
+        let keys = lock(&self.0.ledger).keys();
+        let read = async |key| client.get(key, None).await.err().map(|error| format!("{key}: {error:#}"));
+        let failures: Vec<Option<String>> = stream::iter(&keys).map(read).buffer_unordered(6).collect().await;
+        self.judge(failures.into_iter().flatten().collect(), when);
+        eprintln!("{when}: {} keys are right", keys.len());
+    }
+
+    /// Fails if there are `failures`, or if the history of any key is impossible.
+    pub(crate) fn judge(&self, mut failures: Vec<String>, when: &str) {
+        failures.extend(self.0.check_history().expect(when).into_iter().map(|finding| finding.text));
+        assert!(failures.is_empty(), "{when}: {} faults:\n{}", failures.len(), failures.join("\n"));
+    }
+
+    /// The objects that the last read of each key has found, by their names. Call [`check`](Self::check) first.
+    pub fn objects(&self) -> BTreeMap<String, Content> {
+        let mut objects = BTreeMap::new();
+        for operation in lock(&self.0.ledger).operations() {
+            let Outcome::Read(found) = &operation.outcome else { continue };
+            let name = operation.key.name.to_string();
+            match found.as_ref().and_then(|found| Some(Content::new(found.value?.0, found.size))) {
+                Some(content) => objects.insert(name, content),
+                None => objects.remove(&name),
+            };
+        }
+        assert!(!objects.is_empty(), "no read has found an object");
+        objects
+    }
+
+    pub(crate) fn client(&self, bucket: &Bucket<Host>, number: u32) -> Library {
+        Library { book: self.0.clone(), number, buckets: vec![bucket.clone()], timeout: TIMEOUT }
+    }
+
+    pub(crate) fn operation_count(&self) -> usize {
+        lock(&self.0.ledger).operations().len()
     }
 }
 
-impl Verdict {
-    fn judge(&mut self, key: &str, entry: &Entry, read: Result<&[u8], &GetError>) {
-        let matches = |content: &Content, bytes| content.difference(bytes).is_none();
-        match (read, &entry.acknowledged) {
-            (Ok(bytes), Some(acknowledged)) if matches(acknowledged, bytes) => self.right += 1,
-            (Ok(bytes), _) if entry.open.iter().any(|open| matches(open, bytes)) => {
-                self.whole_unacknowledged += 1;
-            }
-            (Err(GetError::NoSuchObject(_)), None) => self.absent_unacknowledged += 1,
-            (Ok(bytes), Some(acknowledged)) => {
-                let difference = acknowledged.difference(bytes).unwrap_or_default();
-                self.wrong.push(format!("{key}: WRONG BYTES: {difference}"));
-            }
-            (Ok(bytes), None) => {
-                self.wrong.push(format!("{key}: {} bytes that nobody wrote", bytes.len()));
-            }
-            (Err(error), Some(_)) => self.wrong.push(format!("{key}: acknowledged, but: {error}")),
-            (Err(error), None) => self.wrong.push(format!("{key}: cannot tell whether it is there: {error}")),
-        }
-    }
+pub(crate) fn key(name: &str) -> Key {
+    Key { bucket: PLAIN, name: crate::key(name) }
 }

@@ -2,7 +2,7 @@
 //!
 //! [`TestCluster`] starts the `cadoled` in the test's build directory, with its own data directory and free ports, and
 //! always ends its processes, even if the test crashes. [`Content`] is data that can be generated again for a
-//! comparison, and [`Ledger`] records acknowledged operations. [`shards`] reads and damages the disks of a node
+//! comparison, and [`Ledger`] records operations for the checkers. [`shards`] reads and damages the disks of a node
 //! directly, and [`peer`] sends messages that the library would not send. [`log_disk`] is a disk without a node, and
 //! [`block`] a device with simulated power cuts. [`released`] contains the programs and data of earlier versions.
 //!
@@ -16,10 +16,9 @@
 #![allow(clippy::expect_used, clippy::panic, clippy::missing_panics_doc)]
 
 pub mod block;
+mod clients;
 mod cluster;
-mod content;
 mod ledger;
-mod load;
 pub mod log_disk;
 mod objects;
 pub mod peer;
@@ -31,11 +30,14 @@ mod watchdog;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
+use std::time::UNIX_EPOCH;
 
+use simhost::Stream;
+
+pub use clients::{Load, SIZES};
 pub use cluster::{PLANTED_KEY, TestCluster, free_address, shape};
-pub use content::{Content, ContentSource, Random};
-pub use ledger::{Ledger, Verdict};
-pub use load::{Load, SIZES};
+pub use ledger::Ledger;
+pub use load::{Content, ContentSource};
 pub use objects::{BUCKET, TIMEOUT, get, get_range, get_with, key, put, put_with};
 
 /// The absolute path of `tests` in the repository. It is not compiled in, because `.ci/run` uses compiled tests in another place.
@@ -48,6 +50,13 @@ pub fn directory() -> &'static Path {
 /// The number of cases that a test tries: the value of this environment variable, or `usual`.
 pub fn cases(variable: &str, usual: u64) -> u64 {
     std::env::var(variable).map_or(usual, |text| text.parse().expect(variable))
+}
+
+/// Random numbers with the seed in `CADOLE_TEST_SEED`, or with a fresh one. The seed is printed, so that a run can be repeated.
+pub fn draws() -> Stream {
+    let seed = cases("CADOLE_TEST_SEED", UNIX_EPOCH.elapsed().expect("after 1970").subsec_nanos().into());
+    eprintln!("CADOLE_TEST_SEED={seed}");
+    Stream::new(seed)
 }
 
 /// Waits until `attempt` has a result, for at most a minute.

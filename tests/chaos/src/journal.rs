@@ -7,67 +7,14 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use load::{Finding, lock};
+
 use crate::schedule::Kind;
-use crate::system::lock;
 
 /// The exit status if the test itself has failed.
 pub(crate) const NO_VERDICT: u8 = 1;
 /// The most findings that are kept for each promise. The first ones are the most useful.
 const FINDINGS_MAX: usize = 5;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Promise {
-    pub(crate) name: &'static str,
-    pub(crate) text: &'static str,
-    /// The exit status if the promise is broken, as in the simulator.
-    pub(crate) status: u8,
-}
-
-impl Promise {
-    pub(crate) const DURABLE: Self =
-        Self::new(4, "durable", "Every acknowledged version can be read at the end, also without a rack.");
-    pub(crate) const BYTES: Self =
-        Self::new(4, "never wrong bytes", "A read returns the bytes of its put, or an error.");
-    pub(crate) const ORDER: Self =
-        Self::new(4, "linearizable", "Each key is an atomic register, for the library and for S3 together.");
-    pub(crate) const RULES: Self =
-        Self::new(4, "right answers", "Locks hold, and no valid request is refused as the client's mistake.");
-    pub(crate) const HEALS: Self =
-        Self::new(3, "heals by itself", "After the faults, all shards are intact and in legal places.");
-    pub(crate) const AVAILABLE: Self =
-        Self::new(3, "available", "Puts and gets succeed during a tolerated fault, and after each round.");
-    pub(crate) const PROCEDURES: Self =
-        Self::new(3, "procedures end", "The manual's commands succeed, if an operator repeats them.");
-    pub(crate) const NO_CRASH: Self =
-        Self::new(101, "no crash", "No daemon panics, ends without a cause, or ignores SIGTERM.");
-    pub(crate) const COMMAND: Self = Self::new(5, "your command", "The command ends with the status 0.");
-    pub(crate) const OF_CLUSTER: [Self; 8] = [
-        Self::DURABLE,
-        Self::BYTES,
-        Self::ORDER,
-        Self::HEALS,
-        Self::AVAILABLE,
-        Self::RULES,
-        Self::PROCEDURES,
-        Self::NO_CRASH,
-    ];
-
-    const fn new(status: u8, name: &'static str, text: &'static str) -> Self {
-        Self { name, text, status }
-    }
-
-    pub(crate) fn broken(self, text: impl Into<String>) -> Finding {
-        Finding { promise: self, text: text.into() }
-    }
-}
-
-/// A broken promise. Any other error is a failure of the test itself.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{text}")]
-pub(crate) struct Finding {
-    pub(crate) promise: Promise,
-    pub(crate) text: String,
-}
 
 /// The most serious one of these exit statuses.
 pub(crate) fn worst(statuses: &[u8]) -> u8 {
@@ -110,7 +57,7 @@ pub(crate) struct Entries {
 
 pub(crate) struct Journal {
     seed: u64,
-    start: Instant,
+    pub(crate) start: Instant,
     log: File,
     entries: Mutex<Entries>,
 }

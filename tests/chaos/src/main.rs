@@ -5,7 +5,7 @@
 //!
 //! * [`schedule`]: the rounds of faults of a seed.
 //! * [`cluster`]: the machines, their network and their volumes.
-//! * [`load`]: clients of the library and of S3.
+//! * [`clients`]: the [`load`] of the library, and clients of S3 beside it.
 //! * [`faults`]: failures, and the procedures of operators.
 //! * [`journal`]: the events and findings of a run, which [`page`] draws.
 //! * [`run`]: the phases of a run. [`sandbox`] starts each run in its own process and namespaces.
@@ -16,10 +16,10 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod arguments;
+mod clients;
 mod cluster;
 mod faults;
 mod journal;
-mod load;
 mod page;
 mod run;
 mod sandbox;

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use load::Promise;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use crate::journal::{Entries, Health, Promise, Sample};
+use crate::journal::{Entries, Health, Sample};
 
 /// The horizontal positions of the start and the end of the run.
 const LEFT: f64 = 100.0;

@@ -9,14 +9,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use load::{Finding, Promise};
 use rustix::process::Signal;
 use simhost::Stream;
 
 use crate::arguments::Arguments;
+use crate::clients::{Load, WORKERS};
 use crate::cluster::{Cluster, GUEST, Machine, Role, SECRET, access_key};
 use crate::faults;
-use crate::journal::{Finding, Journal, NO_VERDICT, Promise, worst};
-use crate::load::{Load, WORKERS};
+use crate::journal::{Journal, NO_VERDICT, worst};
 use crate::page::Page;
 use crate::sandbox::{self, Abilities};
 use crate::schedule::{Kind, RACKS, Schedule, Victim};

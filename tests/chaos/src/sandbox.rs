@@ -10,11 +10,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use std::{env, thread};
 
 use anyhow::{Context, ensure};
+use load::lock;
 
 use crate::arguments::Arguments;
 use crate::journal::{NO_VERDICT, worst};
 use crate::schedule::Kind;
-use crate::system::{has_compiler, libfaketime, lock, run, words};
+use crate::system::{has_compiler, libfaketime, run, words};
 
 /// Tells the process of a run its seed, and whether it has namespaces.
 pub(crate) const VARIABLE: &str = "CADOLE_CHAOS_RUN";

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -48,8 +47,4 @@ pub(crate) fn libfaketime() -> Option<PathBuf> {
 /// Whether the library `hang.c` can be compiled.
 pub(crate) fn has_compiler() -> bool {
     run(&mut words("cc --version")).is_ok()
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

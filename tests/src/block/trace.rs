@@ -7,7 +7,7 @@
 use bytes::Bytes;
 
 use super::Image;
-use crate::Random;
+use simhost::Stream;
 
 /// The area of the file systems' superblocks. The file systems rely on the device to write a superblock atomically.
 const PAGE: u64 = 4096;
@@ -101,7 +101,7 @@ impl<'a> Cutter<'a> {
     }
 
     /// Returns a random state that this cut can leave.
-    pub fn image(&mut self, cut: &Cut, random: &mut Random) -> Image {
+    pub fn image(&mut self, cut: &Cut, random: &Stream) -> Image {
         let durable = self.trace.durable(cut);
         if durable < self.solid_to {
             (self.solid, self.solid_to) = (self.trace.start.clone(), 0);
@@ -126,7 +126,7 @@ impl<'a> Cutter<'a> {
 
 /// Applies a write that was in the cache when the power failed: usually the whole write, sometimes only its beginning
 /// or some of its sectors.
-fn write_some(image: &mut Image, offset: u64, data: &[u8], cut: &Cut, random: &mut Random) {
+fn write_some(image: &mut Image, offset: u64, data: &[u8], cut: &Cut, random: &Stream) {
     let sector = if offset < PAGE { PAGE } else { cut.sector_bytes };
     let (is_torn, is_cut_short) = (random.below(4) == 0, random.below(2) == 0);
     let mut done = 0;

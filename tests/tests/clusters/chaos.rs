@@ -9,9 +9,7 @@ use os::Host;
 use proto::wire::request::Call;
 use proto::{ExtentId, MetaId, Role, wire};
 use tests::peer::Peer;
-use tests::{
-    Content, ContentSource, Ledger, Load, Random, TestCluster, get, get_with, key, put, shape, shards,
-};
+use tests::{Content, ContentSource, Ledger, Load, TestCluster, get, get_with, key, put, shape, shards};
 
 /// Longest time until all lost redundancy is restored, on a busy machine. Includes failure detection, repair and moves.
 const HEALING: Duration = Duration::from_secs(120);
@@ -27,14 +25,14 @@ async fn a_rack_is_lost_and_then_another() {
     let cluster = TestCluster::start(shape()).await;
     let operator = cluster.operator().await;
     let bucket = cluster.bucket().await;
-    let mut ledger = Ledger::new();
+    let ledger = Ledger::default();
     ledger.fill(&bucket, SIZES.repeat(3), 4).await;
 
     cluster.kill("rack-2");
     ledger.check(&bucket, "rack-2 just died").await;
     for (i, size) in SIZES.into_iter().enumerate() {
-        let (name, content) = (format!("during/{i}"), Content::new(1000 + i as u64, size));
-        let receipt = put(&bucket, &name, content).await.expect("two racks are enough to write");
+        let name = format!("during/{i}");
+        let receipt = ledger.put(&bucket, &name, size).await;
         eprintln!("put with rack-2 dead, {size} bytes: {receipt}");
         let stat = bucket.stat(&key(&name)).await.expect("stat");
         let (disks, racks) = tolerable(&stat, &BTreeSet::from(["rack-2"]));
@@ -42,13 +40,12 @@ async fn a_rack_is_lost_and_then_another() {
             receipt.tolerates.disks <= disks && receipt.tolerates.racks <= racks,
             "{receipt}, in truth {disks} disks, {racks} racks"
         );
-        ledger.acknowledge(&name, content);
     }
     ledger.check(&bucket, "rack-2 dead").await;
 
     cluster.start_again("rack-2");
     cluster.wait_whole(&operator, HEALING).await;
-    for (name, _) in ledger.acknowledged() {
+    for name in ledger.objects().keys() {
         let stat = bucket.stat(&key(name)).await.expect("stat");
         assert!(stat.is_inline || stat.tolerates.racks >= 1, "{name}: {}", stat.tolerates);
     }
@@ -94,7 +91,7 @@ async fn writers(cluster: &TestCluster, count: usize, ledger: Ledger) -> Load {
 async fn metadata_servers_are_killed_in_turn() {
     let cluster = TestCluster::start(shape()).await;
     let operator = cluster.operator().await;
-    let writers = writers(&cluster, 4, Ledger::new()).await;
+    let writers = writers(&cluster, 4, Ledger::default()).await;
     writers.go_on(20, "in good health").await;
     let leader = cluster.leader(&operator).await;
     let mut order = cluster.names("metas");
@@ -132,7 +129,7 @@ fn all_members_follow(status: &wire::GetStatusReply) -> Option<String> {
 async fn a_leader_that_stops_hands_over() {
     let cluster = TestCluster::start(shape()).await;
     let operator = cluster.operator().await;
-    let writers = writers(&cluster, 2, Ledger::new()).await;
+    let writers = writers(&cluster, 2, Ledger::default()).await;
     writers.go_on(10, "in good health").await;
     let leader = cluster.leader(&operator).await;
     let start = Instant::now();
@@ -157,8 +154,8 @@ async fn a_leader_that_stops_hands_over() {
 #[tokio::test(flavor = "multi_thread")]
 async fn everything_is_killed_repeatedly() {
     let cluster = TestCluster::start(shape()).await;
-    let mut random = Random::start("everything_is_killed_repeatedly");
-    let mut ledger = Ledger::new();
+    let random = tests::draws();
+    let mut ledger = Ledger::default();
     for round in 0..tests::cases("CADOLE_CLUSTER_KILLS", 5) {
         let writers = writers(&cluster, 4, ledger).await;
         tokio::time::sleep(Duration::from_millis(100 + random.below(1500))).await;
@@ -192,13 +189,12 @@ async fn any_two_nodes_are_gone_and_then_three() {
     let cluster = TestCluster::start(Shape { down_after_ms: 300_000, ..shape() }).await;
     let operator = cluster.operator().await;
     let bucket = cluster.bucket().await;
-    let mut ledger = Ledger::new();
+    let ledger = Ledger::default();
     ledger.fill(&bucket, SIZES.repeat(2), 4).await;
     let mut pairs: Vec<(u32, u32)> = (1..=6).flat_map(|a| (a + 1..=6).map(move |b| (a, b))).collect();
-    let mut random = Random::start("pairs of nodes");
+    let random = tests::draws();
     for _ in 0..tests::cases("CADOLE_NODE_PAIRS", 2) {
-        let pair = usize::try_from(random.below(pairs.len() as u64)).expect("an index");
-        let (a, b) = pairs.swap_remove(pair);
+        let (a, b) = pairs.swap_remove(random.index(pairs.len()));
         let names = [format!("node-{a}"), format!("node-{b}")];
         let dies = (a + b) % 4 == 0;
         let start = Instant::now();
@@ -217,9 +213,9 @@ async fn any_two_nodes_are_gone_and_then_three() {
 async fn three_are_gone(cluster: &TestCluster, bucket: &Bucket<Host>, ledger: &Ledger) {
     const LIMIT: Duration = Duration::from_secs(4);
     let gone = BTreeSet::from([1, 3, 5]);
-    let objects: Vec<(&str, Content)> = ledger.acknowledged().collect();
+    let objects = ledger.objects();
     let mut stats = Vec::new();
-    for (name, _) in &objects {
+    for name in objects.keys() {
         stats.push(bucket.stat(&key(name)).await.expect("stat"));
     }
     gone.iter().for_each(|node| cluster.pause(&format!("node-{node}")));
@@ -454,7 +450,7 @@ async fn metadata_servers_catch_up_and_are_replaced() {
     let cluster = TestCluster::start(Shape { snapshot_every_entries: 500, ..shape() }).await;
     let operator = cluster.operator().await;
     let bucket = cluster.bucket().await;
-    let mut ledger = Ledger::new();
+    let ledger = Ledger::default();
 
     // The lagging server is a follower, so that the leader stays.
     let leader = cluster.leader(&operator).await;

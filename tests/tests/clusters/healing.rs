@@ -19,7 +19,7 @@ async fn writer(cluster: &TestCluster, ledger: Ledger, pause: Duration) -> Load 
 }
 
 async fn fill(cluster: &TestCluster, count: usize, size: u64) -> Ledger {
-    let mut ledger = Ledger::new();
+    let ledger = Ledger::default();
     ledger.fill(&cluster.bucket().await, vec![size; count], 4).await;
     ledger
 }

@@ -17,7 +17,7 @@ use proto::wire::request::Call;
 use proto::{CommandId, ErrorCode, Identity, ObjectKey, Role, TenantTag, Timestamp, frame, wire};
 use tests::peer::{self, Peer, StreamEnd};
 use tests::program::{self, Running, Said};
-use tests::{Content, Random, TestCluster, get, key, put, shape, shards};
+use tests::{Content, TestCluster, get, key, put, shape, shards};
 
 /// A small cluster for daemons that are refused at their start.
 fn small() -> Shape {
@@ -248,21 +248,21 @@ async fn lies_about_shards_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_is_survived() {
     let cluster = TestCluster::start(shape()).await;
-    let mut random = Random::start("garbage_is_survived");
+    let random = tests::draws();
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let peer = Peer::of(&cluster.ca(), "operator/mallory");
     for name in ["meta-1", "meta-2", "meta-3", "node-1", "node-6"] {
         let address = cluster.address(name);
         let role = role_of(name);
         for _ in 0..300 {
-            let bytes = Content::new(random.number(), random.below(1400) + 1).bytes();
+            let bytes = Content::new(random.u64(), random.below(1400) + 1).bytes();
             socket.send_to(&bytes, &address).expect("sent");
             // Datagrams that look like the start of a connection cost a server the most.
-            let mut initial = Content::new(random.number(), 1200).bytes().to_vec();
+            let mut initial = Content::new(random.u64(), 1200).bytes().to_vec();
             initial[..5].copy_from_slice(&[0xc3, 0, 0, 0, 1]);
             socket.send_to(&initial, &address).expect("sent");
         }
-        let garbage = Content::new(random.number(), 5000).bytes();
+        let garbage = Content::new(random.u64(), 5000).bytes();
         let huge = u32::MAX.to_le_bytes();
         for bytes in [&garbage[..], &huge[..], &[][..], &[0, 0, 0, 0]] {
             let answer = peer.greet_raw(&address, role, bytes).await;

@@ -53,7 +53,7 @@ impl Rehearsal {
             admin.map().await.expect("a map").disks.iter().map(|disk| disk.capacity_bytes).sum();
         // The profile stores 6 bytes for 4.
         let missing = capacity * 70 / 100 * 4 / 6 - admin.status().await.expect("a status").object_bytes;
-        let mut ledger = Ledger::new();
+        let ledger = Ledger::default();
         ledger.fill(bucket, (0..missing.div_ceil(OBJECT_BYTES)).map(|_| OBJECT_BYTES), 1).await;
         ledger
     }

@@ -11,8 +11,8 @@ use env::{Disk, Disks, Kv, Priority};
 use os::disk::{EngineChoice, OsDisks};
 use prerequisites::Prerequisite;
 use proto::{Epoch, TenantTag};
+use simhost::Stream;
 use store::{NewShard, ShardStore, StoreError, offline};
-use tests::Random;
 use tests::block::{
     Change, Cut, Cutter, Event, FileSystem, Image, Mounted, Promises, Recorder, Trace, Version, content,
     isolated, keep,
@@ -114,7 +114,7 @@ fn record(file_system: FileSystem, engine: EngineChoice) -> Recording {
 }
 
 async fn change(store: Store, promises: Arc<Promises>, recorder: Recorder, writer: u64) {
-    let mut random = Random::new(SEED + writer);
+    let random = Stream::new(SEED + writer);
     let mut there: BTreeMap<u64, Version> = BTreeMap::new();
     for version in 0..CHANGES {
         // Some shards are changed more often than others, so that old and new records are mixed.
@@ -249,27 +249,23 @@ fn examine(
 }
 
 /// Random positions, positions just before a flush completes, and positions of acknowledgements, in order.
-fn positions(recording: &Recording, random: &mut Random) -> Vec<usize> {
+fn positions(recording: &Recording, random: &Stream) -> Vec<usize> {
     let (flushes, acknowledged) = (recording.trace.flushes(), recording.promises.acknowledgements());
     let mut all = Vec::new();
     for _ in 0..tests::cases("CADOLE_POWER_CUTS", 5) {
-        all.push(below(random, recording.trace.end() + 1));
-        all.push(flushes[below(random, flushes.len())]);
-        all.push(acknowledged[below(random, acknowledged.len())]);
+        all.push(random.index(recording.trace.end() + 1));
+        all.push(flushes[random.index(flushes.len())]);
+        all.push(acknowledged[random.index(acknowledged.len())]);
     }
     all.sort_unstable();
     all
 }
 
-fn below(random: &mut Random, end: usize) -> usize {
-    usize::try_from(random.below(end as u64)).expect("a position")
-}
-
 /// A cut on an honest disk.
-fn cut(at: usize, trace: &Trace, file_system: FileSystem, random: &mut Random) -> Cut {
-    let kept_percent = [0, 10, 50, 90, 100][below(random, 5)];
+fn cut(at: usize, trace: &Trace, file_system: FileSystem, random: &Stream) -> Cut {
+    let kept_percent = [0, 10, 50, 90, 100][random.index(5)];
     let sectors = file_system.sectors_bytes();
-    let sector_bytes = sectors[below(random, sectors.len())];
+    let sector_bytes = sectors[random.index(sectors.len())];
     Cut { at, lies_from: trace.end(), kept_percent, sector_bytes }
 }
 
@@ -294,12 +290,12 @@ fn survive(test: &str, file_system: FileSystem, engine: EngineChoice) {
     let machine = (file_system, engine);
     let recording = record(file_system, engine);
     let (trace, promises) = (&recording.trace, &recording.promises);
-    let mut random = Random::new(SEED);
+    let random = Stream::new(SEED);
     let mut cutter = Cutter::new(trace);
     let (mut cuts, mut unflushed) = (0, 0);
-    for (round, at) in positions(&recording, &mut random).into_iter().enumerate() {
-        let first = cut(at, trace, file_system, &mut random);
-        let image = cutter.image(&first, &mut random);
+    for (round, at) in positions(&recording, &random).into_iter().enumerate() {
+        let first = cut(at, trace, file_system, &random);
+        let image = cutter.image(&first, &random);
         let is_index_lost = round % 4 == 3;
         let (findings, started) = examine(image.clone(), machine, (promises, at), is_index_lost);
         let told = format!("cut {round}: {first:?}, index lost: {is_index_lost}");
@@ -308,9 +304,9 @@ fn survive(test: &str, file_system: FileSystem, engine: EngineChoice) {
         if round % 4 < 2
             && let Some(started) = started
         {
-            let at_start = below(&mut random, started.end() + 1);
-            let second = cut(at_start, &started, file_system, &mut random);
-            let image = Cutter::new(&started).image(&second, &mut random);
+            let at_start = random.index(started.end() + 1);
+            let second = cut(at_start, &started, file_system, &random);
+            let image = Cutter::new(&started).image(&second, &random);
             let (findings, _) = examine(image.clone(), machine, (promises, at), false);
             expect_none(test, &format!("{told}, then {second:?}"), &findings, &image);
             cuts += 1;
@@ -359,7 +355,7 @@ fn lying_disk_is_found() {
     let recording = record(machine.0, machine.1);
     let (trace, promises) = (&recording.trace, &recording.promises);
     let acknowledged = promises.acknowledgements();
-    let mut random = Random::new(SEED);
+    let random = Stream::new(SEED);
     let mut cutter = Cutter::new(trace);
     let (mut lost, mut back) = (0, 0);
     for round in 0..12 {
@@ -367,7 +363,7 @@ fn lying_disk_is_found() {
         let (lies_from, at) = (acknowledged[since], acknowledged[since + 60]);
         let kept_percent = if round % 2 == 0 { 0 } else { 50 };
         let cut = Cut { at, lies_from, kept_percent, sector_bytes: 4096 };
-        let image = cutter.image(&cut, &mut random);
+        let image = cutter.image(&cut, &random);
         let (findings, _) = examine(image, machine, (promises, at), false);
         assert!(!findings.is_empty(), "not found: {cut:?}");
         lost += findings.iter().filter(|finding| matches!(finding, Finding::Lost(_))).count();
@@ -385,10 +381,10 @@ fn a_cut_leaves_what_was_flushed() {
     // The flush began before the second write.
     let events = vec![write(1, 1), write(3, 2), Event::Flush { begun: 1 }, write(5, 3), write(7, 4)];
     let trace = Trace::new(Image::new(1 << 20), events);
-    let mut random = Random::new(1);
-    let mut left = |at, lies_from, kept_percent| {
+    let random = Stream::new(1);
+    let left = |at, lies_from, kept_percent| {
         let cut = Cut { at, lies_from, kept_percent, sector_bytes: 512 };
-        let image = Cutter::new(&trace).image(&cut, &mut random);
+        let image = Cutter::new(&trace).image(&cut, &random);
         (trace.durable(&cut), [1, 3, 5, 7].map(|page| image.read(page * 4096, 8192)))
     };
     let (durable, pages) = left(4, 5, 0);

@@ -9,14 +9,14 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::Context;
+use load::{Promise, lock};
 use proto::Identity;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::network;
 use super::volume::Volume;
-use crate::journal::Promise;
 use crate::schedule::DISKS;
-use crate::system::{has_compiler, libfaketime, lock, retry, run, words};
+use crate::system::{has_compiler, libfaketime, retry, run, words};
 
 /// The time that systemd gives a daemon after SIGTERM.
 const STOP: Duration = Duration::from_secs(90);

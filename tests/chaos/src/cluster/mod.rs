@@ -11,12 +11,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use load::Promise;
 use os::Host;
 use os::ca::Authority;
 use proto::wire;
 use tokio::runtime::Handle;
 
-use crate::journal::{Health, Journal, Promise};
+use crate::journal::{Health, Journal};
 use crate::schedule::{NODES, RACKS, Victim};
 use crate::system::{retry, run, words};
 pub(crate) use machine::{Machine, Role};

@@ -8,14 +8,14 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use load::lock;
 use rustix::process::Signal;
 use simhost::Stream;
 
+use crate::clients::Load;
 use crate::cluster::{Cluster, Machine};
 use crate::journal::Span;
-use crate::load::Load;
 use crate::schedule::{Fault, Kind, Round, Victim};
-use crate::system::lock;
 pub(crate) use procedures::replace_failed_disks;
 
 /// Runs a round to its end.

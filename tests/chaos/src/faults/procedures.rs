@@ -8,12 +8,12 @@ use std::{fs, thread};
 
 use anyhow::{Context, ensure};
 use history::{ValueId, content};
+use load::Promise;
 use proto::wire;
 use rustix::process::Signal;
 
 use super::Injection;
 use crate::cluster::{Cluster, DEADLINE, GRACE, Machine, PROFILES, Role, Volume, disks};
-use crate::journal::Promise;
 use crate::schedule::{DISKS, Kind};
 use crate::system::retry;
 

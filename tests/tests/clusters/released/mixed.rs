@@ -6,7 +6,7 @@ use client::Cluster;
 use os::Host;
 use proto::MetaId;
 use tests::released::Released;
-use tests::{Content, Ledger, TestCluster, eventually, program, put};
+use tests::{Ledger, TestCluster, eventually, program};
 
 use super::HEALING;
 use super::objects::{check_objects, delete_all};
@@ -74,7 +74,7 @@ impl Mixed {
         let operator = cluster.operator().await;
         cluster.wait_for(&operator, HEALING, "all disks serve", starting).await;
         cluster.run(&format!("meta add {CURRENT}={address}")).ok();
-        Self { cluster, operator, programs, ledger: Ledger::new() }
+        Self { cluster, operator, programs, ledger: Ledger::default() }
     }
 
     /// Kills `receiver` while it leads, and starts it again when the log of `sender` lacks the entries that it needs.
@@ -89,9 +89,7 @@ impl Mixed {
         for number in 0..PUTS {
             let key = format!("mixed/{sender}-{receiver}/{}", number % KEYS);
             // Only the last objects are large enough to have shards.
-            let content = Content::new(number, 12 * number);
-            put(&bucket, &key, content).await.expect("a new object");
-            self.ledger.acknowledge(&key, content);
+            self.ledger.put(&bucket, &key, 12 * number).await;
         }
         self.cluster.spawn_as(&name, &self.programs[usize::try_from(receiver - 1).expect("an index")]);
         let has_snapshot = async || (installed(&self.cluster) > before).then_some(());
@@ -102,11 +100,9 @@ impl Mixed {
     /// A current node misses an extent of several stripes, and reconstructs it from older nodes, which know no runs.
     async fn fill_runs(&mut self) {
         let name = format!("node-{CURRENT}");
-        let content = Content::new(1, 13 << 20);
         self.cluster.kill(&name);
-        let receipt = put(&self.cluster.bucket().await, "mixed/runs", content).await.expect("a new object");
+        let receipt = self.ledger.put(&self.cluster.bucket().await, "mixed/runs", 13 << 20).await;
         assert!(receipt.slots_missing > 0, "{receipt}");
-        self.ledger.acknowledge("mixed/runs", content);
         self.cluster.spawn(&name);
         self.cluster.wait_whole(&self.operator, HEALING).await;
     }

@@ -8,9 +8,9 @@ use os::Host;
 use tests::released::ReleasedObject;
 use tests::{Ledger, get, key};
 
-/// Deletes the objects that a test has added.
+/// Deletes the objects that a test has added and checked.
 pub(super) async fn delete_all(bucket: &Bucket<Host>, ledger: &Ledger) {
-    for (name, _) in ledger.acknowledged() {
+    for name in ledger.objects().keys() {
         assert!(bucket.delete(&key(name), client::Precondition::None).await.expect("deleted"), "{name}");
     }
 }

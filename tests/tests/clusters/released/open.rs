@@ -5,7 +5,7 @@ use std::process::Command;
 
 use proto::Level;
 use tests::released::{Released, ReleasedObject};
-use tests::{Content, Ledger, TestCluster, eventually, key, program, put};
+use tests::{Ledger, TestCluster, eventually, get, key, program};
 
 use super::HEALING;
 use super::gateways::Gateways;
@@ -44,13 +44,11 @@ async fn open(release: &str) {
     }
 
     let bucket = cluster.bucket().await;
-    let mut ledger = Ledger::new();
+    let ledger = Ledger::default();
     for size in [0, 100, 5_000, 300_000, 5_000_000] {
         let name = format!("new/{size}");
-        let content = Content::new(size, size);
-        let receipt = put(&bucket, &name, content).await.expect("a new object");
+        let receipt = ledger.put(&bucket, &name, size).await;
         assert_eq!((receipt.slots_missing, receipt.below_policy), (0, false), "{name}: {receipt}");
-        ledger.acknowledge(&name, content);
     }
     let finalize = async || operator.admin().finalize_upgrade().await.ok();
     assert_eq!(eventually("the upgrade is finalized", finalize).await, Level::NEWEST);
@@ -60,9 +58,12 @@ async fn open(release: &str) {
     let gateways = Gateways::of_dev(&cluster);
     version.s3_versions().inspect(|list| gateways.compare(list));
     gateways.exchange();
+    ledger.check(&bucket, "after a restart").await;
     delete_all(&bucket, &ledger).await;
     cluster.run("undelete files/new/ --yes").ok();
-    ledger.check(&bucket, "after a restart and an undelete").await;
+    for (name, content) in ledger.objects() {
+        assert_eq!(content.difference(&get(&bucket, &name).await.expect("undeleted")), None, "{name}");
+    }
     delete_all(&bucket, &ledger).await;
     for object in version.deleted() {
         let ReleasedObject { tenant, bucket, key, .. } = &object;

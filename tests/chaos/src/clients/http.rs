@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use bytes::Bytes;
 use http::{HeaderMap, Method};
+use load::Promise;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 
 use crate::cluster::{SECRET, TENANT, access_key};
-use crate::journal::Promise;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// The errors that faults may cause. They do not say whether a write has taken effect.

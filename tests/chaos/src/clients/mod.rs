@@ -4,9 +4,7 @@
 //! faults. S3 shares only the versioned bucket with the library,
 //! because its version ids are the versions that the checkers need.
 
-mod book;
 mod http;
-mod library;
 mod s3;
 mod unversioned;
 
@@ -15,16 +13,14 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::ensure;
-use history::{Condition, Key, Limits, Report};
+use history::{Condition, Key};
+use load::{Book, Finding, Library, PLAIN, Promise, VERSIONED, draw_size, lock};
 use simhost::Stream;
 
 use crate::cluster::{Cluster, DEADLINE, Machine, Role, TENANT};
-use crate::journal::{Finding, Promise, Sample};
-use crate::system::{lock, retry};
-use book::{Book, PLAIN, VERSIONED};
-use library::Library;
-use s3::{S3, Upload};
+use crate::journal::Sample;
+use crate::system::retry;
+use s3::{Encryption, S3, Upload};
 use unversioned::Unversioned;
 
 /// The number of concurrent clients. Half of them use S3.
@@ -50,13 +46,13 @@ pub(crate) struct Load {
 
 impl Load {
     pub(crate) fn new(cluster: &Arc<Cluster>) -> anyhow::Result<Self> {
-        let book = Arc::new(Book::new(cluster.journal.clone()));
+        let book = Arc::new(Book::new(cluster.journal.start));
         let (mut libraries, mut gateways) = (Vec::new(), Vec::new());
         let mut unversioned = Unversioned::default();
         for (number, gateway) in (1..).zip(cluster.of(Role::Gateway)) {
             let tenant = cluster.connect(&format!("tenant/{TENANT}"), TIMEOUT)?.tenant(TENANT.parse()?);
-            let (plain, versioned) = (tenant.bucket("plain".parse()?), tenant.bucket("versioned".parse()?));
-            libraries.push(Library { book: book.clone(), number, plain, versioned });
+            let buckets = vec![tenant.bucket("plain".parse()?), tenant.bucket("versioned".parse()?)];
+            libraries.push(Library { book: book.clone(), number, buckets, timeout: TIMEOUT });
             let endpoint = |bucket| {
                 http::Endpoint::new(&gateway.address(), bucket, &cluster.dir.join("ca/ca.crt"), number == 1)
             };
@@ -88,7 +84,11 @@ impl Load {
                     self.perform(self.unversioned.any(draws))
                 }
                 true => self.perform(self.gateways[index].any(&key, draws)),
-                false => self.perform(self.libraries[index].any(&key, draws)),
+                false => {
+                    // The library can neither read nor write the encrypted objects of gateways.
+                    let has_bytes = bucket == PLAIN || Encryption::of(&key) == Encryption::None;
+                    self.perform(self.libraries[index].any(&key, has_bytes.then(|| draw_size(draws)), draws))
+                }
             });
             let sample = Sample { time: start..journal.now(), is_s3, has_succeeded: result.is_ok() };
             journal.entries().operations.push(sample);
@@ -96,7 +96,7 @@ impl Load {
     }
 
     /// Runs an operation, and records its error or finding.
-    fn perform(&self, operation: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+    fn perform<T>(&self, operation: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
         let limited = async { tokio::time::timeout(DEADLINE, Box::pin(operation)).await };
         let hangs =
             |_| Err(Promise::AVAILABLE.broken(format!("an operation has not ended in {DEADLINE:?}")).into());
@@ -187,17 +187,10 @@ impl Load {
 
     /// Gives the history to the simulator's checker, and writes it to a file.
     pub(crate) fn check_history(&self) -> anyhow::Result<()> {
-        let ledger = lock(&self.book.ledger);
-        let report = Report::of(&ledger, Limits::default());
-        let texts = report
-            .faults
-            .iter()
-            .map(ToString::to_string)
-            .chain(report.page_faults.iter().map(ToString::to_string));
-        texts.for_each(|text| self.cluster.journal.report(Promise::ORDER.broken(text)));
-        let lines = ledger.operations().iter().map(|operation| format!("{}: {operation}\n", operation.key));
-        std::fs::write(self.cluster.dir.join("history.log"), lines.collect::<String>())?;
-        ensure!(report.too_hard.is_empty(), "the checker cannot decide these keys: {:?}", report.too_hard);
+        let line = |operation: &history::Operation| format!("{}: {operation}\n", operation.key);
+        let lines = String::from_iter(lock(&self.book.ledger).operations().iter().map(line));
+        std::fs::write(self.cluster.dir.join("history.log"), lines)?;
+        self.book.check_history()?.into_iter().for_each(|finding| self.cluster.journal.report(finding));
         Ok(())
     }
 }

@@ -13,13 +13,11 @@ use client::ObjectInfo;
 use history::verify::VALUE;
 use history::{Condition, Key, ObjectRead, Op, Outcome, Receipt};
 use http::Method;
+use load::{Book, Content, Kept, Promise, draw_range, draw_size, lock};
 use proto::{Timestamp, Version};
 use simhost::Stream;
 
-use super::book::{Book, Kept, bytes_of, draw_range, draw_size};
 use super::http::{Answer, Endpoint, Headers};
-use crate::journal::Promise;
-use crate::system::lock;
 
 /// The least size of a part that is not the last one.
 const PART_BYTES: usize = 5 << 20;
@@ -158,7 +156,7 @@ impl S3 {
             headers.push(("x-amz-metadata-directive", "REPLACE".to_owned()));
             headers.extend(customer_key(&source.key, SOURCE_KEY));
         } else {
-            body = bytes_of(value, size);
+            body = Content::new(value.0, size).bytes();
         }
         let answer = if is_in_parts {
             let parts = self.put_parts(key, &headers, body).await;

@@ -3,67 +3,73 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
-use client::{Bucket, GetError, GetOptions, ListOptions, ObjectInfo, PutOptions, S3Object};
+use anyhow::Context;
+use client::{Bucket, GetError, GetOptions, ListOptions, ObjectInfo, PutOptions, Receipt, S3Object};
 use history::outcome::{self, Ended, ledger_receipt, precondition};
 use history::verify::{VALUE, range_of};
 use history::{Condition, Key, Listed, Op, OpIndex, Outcome, Page, PageRequest};
 use os::Host;
 use simhost::Stream;
 
-use super::book::{Book, Kept, PLAIN, bytes_of, draw_range, draw_size};
-use super::s3::Encryption;
-use crate::journal::Promise;
-use crate::system::lock;
+use crate::{Book, Content, Kept, Promise, draw_range, lock};
 
-pub(super) struct Library {
-    pub(super) book: Arc<Book>,
+/// A client of the library.
+pub struct Library {
+    /// The record that all clients share.
+    pub book: Arc<Book>,
     /// The number of this client in the ledger.
-    pub(super) number: u32,
-    pub(super) plain: Bucket<Host>,
-    pub(super) versioned: Bucket<Host>,
+    pub number: u32,
+    /// The buckets, in the order of their numbers.
+    pub buckets: Vec<Bucket<Host>>,
+    /// The time limit of puts and gets.
+    pub timeout: Duration,
 }
 
 impl Library {
-    /// Runs a random operation on the key.
-    pub(super) async fn any(&self, key: &Key, draws: &Stream) -> anyhow::Result<()> {
+    /// Runs a random operation on the key. A put has `size` bytes. Without a size, the operation is neither a put nor a get.
+    pub async fn any(&self, key: &Key, size: Option<u64>, draws: &Stream) -> anyhow::Result<()> {
         let condition = match (draws.below(6), self.book.newest(key)) {
             (0, _) => Condition::MustNotExist,
             (1 | 2, Some((version, _))) => Condition::IfVersion(version),
             _ => Condition::Any,
         };
-        // The library can neither read nor write the encrypted objects of gateways.
-        let has_bytes = key.bucket == PLAIN || Encryption::of(key) == Encryption::None;
-        match draws.below(12) {
-            0..=4 if has_bytes => self.put(key, draw_size(draws), condition).await,
-            5..=8 if has_bytes => self.get(key, draw_range(draws)).await,
-            9 if condition != Condition::MustNotExist => self.delete(key, condition).await,
-            10 => self.list(key).await,
+        match (draws.below(13), size) {
+            (0..=4, Some(size)) => self.put(key, size, condition).await.map(drop),
+            (5..=8, Some(_)) => self.get(key, draw_range(draws)).await,
+            (9 | 10, _) if condition != Condition::MustNotExist => self.delete(key, condition).await,
+            (11, _) => self.list(key).await,
             _ => self.head(key).await,
         }
     }
 
-    pub(super) async fn put(&self, key: &Key, size: u64, condition: Condition) -> anyhow::Result<()> {
+    /// Puts a new value. There is no receipt if the condition does not hold.
+    pub async fn put(&self, key: &Key, size: u64, condition: Condition) -> anyhow::Result<Option<Receipt>> {
         let (index, value) = self.book.begin_put(self.number, key, size, condition);
-        let user_metadata = BTreeMap::from([(VALUE.to_owned(), value.0.to_string())]);
-        let options =
-            PutOptions { user_metadata, precondition: precondition(condition), ..PutOptions::default() };
-        match self.bucket(key).put(&key.name, bytes_of(value, size), options).await {
+        let options = PutOptions {
+            user_metadata: BTreeMap::from([(VALUE.to_owned(), value.0.to_string())]),
+            precondition: precondition(condition),
+            timeout: Some(self.timeout),
+            ..PutOptions::default()
+        };
+        match self.bucket(key).put(&key.name, Content::new(value.0, size).source(), options).await {
             Ok(receipt) => {
                 self.book.end(index, Outcome::Acknowledged(ledger_receipt(&receipt)));
                 self.book.keep(
                     Kept { key: key.clone(), version: receipt.version, value, size, is_locked: false },
                     None,
                 );
-                Ok(())
+                Ok(Some(receipt))
             }
-            Err(error) => self.failed(index, outcome::of_put(&error), error.into()),
+            Err(error) => self.failed(index, outcome::of_put(&error), error.into()).map(|()| None),
         }
     }
 
-    pub(super) async fn get(&self, key: &Key, range: Option<Range<u64>>) -> anyhow::Result<()> {
+    /// Gets an object or a range of it, and compares the bytes with those of its put.
+    pub async fn get(&self, key: &Key, range: Option<Range<u64>>) -> anyhow::Result<()> {
         let index = self.book.begin(self.number, key, Op::Get { range: range.clone() });
-        let options = GetOptions { range: range.clone(), timeout: None };
+        let options = GetOptions { range: range.clone(), timeout: Some(self.timeout) };
         let mut stream = match self.bucket(key).get(&key.name, options).await {
             Ok(stream) => stream,
             Err(error) => return self.read_failed(index, range.as_ref(), error),
@@ -103,30 +109,30 @@ impl Library {
         Ok(())
     }
 
-    /// Lists the directory of the key.
+    /// Lists all pages of the keys that equal this one up to its last slash.
     async fn list(&self, key: &Key) -> anyhow::Result<()> {
         let name = key.name.as_bytes();
-        let prefix = name.slice(..name.len() - 1);
-        let request = PageRequest { bucket: key.bucket, prefix: prefix.clone(), ..PageRequest::default() };
-        let index = lock(&self.book.ledger).begin_page(self.number, request, self.book.journal.now());
-        let found =
-            self.bucket(key).list(ListOptions { prefix, ..ListOptions::default() }).next_s3_page().await?;
-        let page = found.map(|page| Page {
-            objects: page
-                .objects
-                .into_iter()
-                .map(as_put)
-                .map(|info| Listed { name: info.key, version: info.version, size: info.size })
-                .collect(),
-            prefixes: page.prefixes,
-            token: page.token,
-        });
-        lock(&self.book.ledger).end_page(index, page, self.book.journal.now());
-        Ok(())
+        let prefix = name.slice(..name.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1));
+        let mut request =
+            PageRequest { bucket: key.bucket, prefix: prefix.clone(), ..PageRequest::default() };
+        let mut listing = self.bucket(key).list(ListOptions { prefix, ..ListOptions::default() });
+        loop {
+            let index = lock(&self.book.ledger).begin_page(self.number, request.clone(), self.book.now());
+            let found =
+                listing.next_s3_page().await?.context("the listing has ended after a page with a token")?;
+            let listed = |info: ObjectInfo| Listed { name: info.key, version: info.version, size: info.size };
+            let objects = found.objects.into_iter().map(as_put).map(listed).collect();
+            request.token = found.token.clone();
+            let page = Page { objects, prefixes: found.prefixes, token: found.token };
+            lock(&self.book.ledger).end_page(index, Some(page), self.book.now());
+            if request.token.is_empty() {
+                return Ok(());
+            }
+        }
     }
 
     fn bucket(&self, key: &Key) -> &Bucket<Host> {
-        if key.bucket == PLAIN { &self.plain } else { &self.versioned }
+        &self.buckets[key.bucket as usize]
     }
 
     fn read_failed(&self, index: OpIndex, range: Option<&Range<u64>>, error: GetError) -> anyhow::Result<()> {

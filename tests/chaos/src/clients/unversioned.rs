@@ -8,14 +8,11 @@ use std::sync::Mutex;
 
 use anyhow::ensure;
 use bytes::Bytes;
-use history::ValueId;
 use http::Method;
+use load::{Promise, draw_size, lock};
 use simhost::Stream;
 
-use super::book::{bytes_of, draw_size};
 use super::http::Endpoint;
-use crate::journal::Promise;
-use crate::system::lock;
 
 pub(super) const KEYS: [&str; 7] = ["a", "a/1", "a/2", "a0", "b/1", "b/2/1", "c"];
 
@@ -66,7 +63,7 @@ impl Unversioned {
 
     async fn change(&self, endpoint: &Endpoint, key: &str, content: Content) -> anyhow::Result<()> {
         let method = if content.is_some() { Method::PUT } else { Method::DELETE };
-        let body = content.map(|size| bytes_of(ValueId(size), size)).unwrap_or_default();
+        let body = content.map(|size| load::Content::new(size, size).bytes()).unwrap_or_default();
         let result =
             endpoint.send(method, key, &Vec::new(), body).await.and_then(super::http::Answer::success);
         let mut registers = lock(&self.registers);
@@ -88,7 +85,7 @@ impl Unversioned {
         let size = answer.header("content-length")?.parse()?;
         self.observe(key, Some(size))?;
         ensure!(
-            bytes_of(ValueId(size), size).starts_with(&answer.body),
+            load::Content::new(size, size).bytes().starts_with(&answer.body),
             Promise::BYTES.broken(format!("unversioned/{key} has other bytes than its put of {size} bytes"))
         );
         ensure!(answer.is_complete, "unversioned/{key}: the download broke off");

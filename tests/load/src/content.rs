@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use client::{Source, SourceError};
+use history::content::{ValueId, fill, verify};
 
 /// Pseudo-random data, determined by a seed and a size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,15 +28,10 @@ impl Content {
 
     /// The bytes in `range`, up to the end of the content.
     pub fn slice(self, range: Range<u64>) -> Bytes {
-        let end = range.end.min(self.size);
-        let start = range.start.min(end);
-        let mut bytes = BytesMut::with_capacity(usize::try_from(end - start).expect("fits memory") + 16);
-        for word in start / 8..end.div_ceil(8) {
-            bytes.extend_from_slice(&mix(self.seed ^ mix(word)).to_le_bytes());
-        }
-        let skip = usize::try_from(start % 8).expect("below 8");
-        let length = usize::try_from(end - start).expect("fits memory");
-        bytes.freeze().slice(skip..skip + length)
+        let length = range.end.min(self.size).saturating_sub(range.start);
+        let mut bytes = vec![0; usize::try_from(length).unwrap_or(usize::MAX)];
+        fill(ValueId(self.seed), range.start, &mut bytes);
+        bytes.into()
     }
 
     /// Describes the first difference between `bytes` and this content. `None` if they are equal.
@@ -43,9 +39,7 @@ impl Content {
         if bytes.len() as u64 != self.size {
             return Some(format!("{} bytes instead of {}", bytes.len(), self.size));
         }
-        let expected = self.bytes();
-        let at = expected.iter().zip(bytes).position(|(a, b)| a != b)?;
-        Some(format!("byte {at} of {} is wrong", self.size))
+        verify(ValueId(self.seed), self.size, 0, bytes).err().map(|mismatch| mismatch.to_string())
     }
 
     /// CRC-32C of the whole content.
@@ -87,44 +81,4 @@ impl Source for ContentSource {
         self.position += piece.len() as u64;
         Ok((!piece.is_empty()).then_some(piece))
     }
-}
-
-/// Pseudo-random numbers, determined by a seed, so that a failing run can be repeated.
-pub struct Random(u64);
-
-impl Random {
-    /// Creates a generator with this seed.
-    pub fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    /// Takes the seed from `CADOLE_TEST_SEED` or the clock, and prints it.
-    pub fn start(what: &str) -> Self {
-        let seed = std::env::var("CADOLE_TEST_SEED").ok().and_then(|text| text.parse().ok());
-        let seed = seed.unwrap_or_else(|| {
-            let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-            mix(u64::from(now.expect("after 1970").subsec_nanos())) >> 32
-        });
-        eprintln!("{what}: CADOLE_TEST_SEED={seed}");
-        Self(seed)
-    }
-
-    /// The next number.
-    pub fn number(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(1);
-        mix(self.0)
-    }
-
-    /// The next number below `end`.
-    pub fn below(&mut self, end: u64) -> u64 {
-        self.number() % end
-    }
-}
-
-/// SplitMix64 (Steele, Lea, Flood 2014).
-fn mix(seed: u64) -> u64 {
-    let mut z = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }
