@@ -96,7 +96,7 @@ pub(crate) const CLUSTER: [&str; 3] = ["cadoled", "clusterctl", "cadole-s3"];
 /// The programs that operators install: those of a cluster, and the portal.
 pub(crate) const INSTALLED: [&str; 4] = ["cadoled", "clusterctl", "cadole-s3", "cadole-portal"];
 /// Selects the packages of these programs.
-const INSTALLED_PACKAGES: [&str; 4] = [
+pub(crate) const INSTALLED_PACKAGES: [&str; 4] = [
     "--package=cadole-cadoled",
     "--package=cadole-clusterctl",
     "--package=cadole-gateway",

@@ -87,6 +87,9 @@ fn listed() -> anyhow::Result<Vec<Job>> {
     for fuzzer in fuzzers::all(&run::root()?)? {
         jobs.push(Job::new(format!("{}-fuzzer", fuzzer.name), move |seed| fuzzer.prepare(seed)));
     }
+    for (program, package) in run::INSTALLED.into_iter().zip(run::INSTALLED_PACKAGES) {
+        jobs.push(Job::new(format!("{program}-compiles-alone"), move |_| Ok(check_alone(package))));
+    }
     jobs.push(Job::new("packages", |_| deb::lint(&deb::build(run::Profile::Packaged)?)));
     jobs.push(Job::new("simulator-plants", |seed| simulator(&["--plants", "--seed", seed])));
     jobs.push(Job::new("journeys", |seed| {
@@ -139,6 +142,13 @@ fn rustdoc(_seed: &str) -> anyhow::Result<Command> {
     cargo.args(["doc", "--workspace", run::ANY_COMPILER, "--no-deps", "--all-features", "--keep-going"]);
     rocksdb::lend_compiler(cargo.env("RUSTDOCFLAGS", "-D warnings"));
     Ok(cargo)
+}
+
+/// `cargo install` compiles each program alone, without the features that other packages of the workspace enable.
+fn check_alone(package: &str) -> Command {
+    let mut cargo = run::cargo_command();
+    rocksdb::lend_compiler(cargo.args(["check", package, run::ANY_COMPILER]));
+    cargo
 }
 
 fn simulator(arguments: &[&str]) -> anyhow::Result<Command> {
