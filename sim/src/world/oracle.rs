@@ -98,11 +98,13 @@ impl Rows {
 
 /// Returns true if the log of a server contains later entries than the last applied entry of `latest`.
 pub fn has_more_in_logs(cluster: &Cluster, latest: &Metadata) -> bool {
-    let goes_on = |meta: &Arc<MetaHost>| {
-        let root = meta.process.host().kvs().forensic("raft")?;
-        Some(!inspect::entries(&root, latest.rows.applied + 1, 1).ok()?.is_empty())
-    };
-    cluster.metas().iter().any(|meta| goes_on(meta).unwrap_or(false))
+    cluster.metas().iter().any(|meta| has_entries_after(meta, latest.rows.applied))
+}
+
+/// Returns true if the log of the server contains entries after this index.
+pub(crate) fn has_entries_after(meta: &MetaHost, index: u64) -> bool {
+    let root = meta.process.host().kvs().forensic("raft");
+    root.and_then(|root| inspect::entries(&root, index + 1, 1).ok()).is_some_and(|found| !found.is_empty())
 }
 
 /// The metadata of the server with the latest applied entry. `None` before the cluster is bootstrapped.
