@@ -81,8 +81,8 @@ impl Load {
             assert!(start.elapsed() < TIMEOUT, "{when}: operations neither succeed nor fail");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        let (took, what) = std::mem::take(&mut *lock(&self.shared.slowest));
-        eprintln!("{when}: the slowest operation took {} ms, {what}", took.as_millis());
+        let (took, key) = std::mem::take(&mut *lock(&self.shared.slowest));
+        eprintln!("{when}: the slowest operation took {} ms, {key}", took.as_millis());
     }
 
     /// Stops the clients, fails if any operation failed or had a wrong result, and returns the record of all operations.

@@ -17,7 +17,7 @@ pub(crate) fn end_on_signals() {
     WATCH.call_once(remove_on_signals);
 }
 
-/// Starts a thread that removes all incomplete files when a signal ends the process. If the thread cannot start, which is
+/// Starts a thread that removes all unfinished files when a signal ends the process. If the thread cannot start, which is
 /// rare, the files remain after a signal.
 fn remove_on_signals() {
     let mut watched = vec![SIGHUP, SIGINT, SIGTERM];
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     /// Set for the child process of [`signals_leave_nothing`]: the directory for its file.
-    const CHILD: &str = "CADOLE_TEST_PART";
+    const CHILD: &str = "CADOLE_TEST_SIGNALS_DIR";
 
     /// A process that gets a signal twice leaves no file, and its parent sees that the signal ended it. A process that ignores the
     /// signal continues.

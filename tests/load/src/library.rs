@@ -109,7 +109,7 @@ impl Library {
         Ok(())
     }
 
-    /// Lists all pages of the keys that equal this one up to its last slash.
+    /// Lists all pages under the prefix that ends at the last slash of the key.
     async fn list(&self, key: &Key) -> anyhow::Result<()> {
         let name = key.name.as_bytes();
         let prefix = name.slice(..name.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1));

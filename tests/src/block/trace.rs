@@ -5,9 +5,9 @@
 //! some sectors. Devices promise no more, and these tests assume no more.
 
 use bytes::Bytes;
+use simhost::Stream;
 
 use super::Image;
-use simhost::Stream;
 
 /// The area of the file systems' superblocks. The file systems rely on the device to write a superblock atomically.
 const PAGE: u64 = 4096;
