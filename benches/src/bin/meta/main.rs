@@ -54,7 +54,8 @@ struct Arguments {
     /// The key `cache` of the servers.
     #[arg(long)]
     cache: Option<ByteSize>,
-    /// The grace in seconds for `deletion`. Without this, versions are purged after 5 s, beside the deletion itself.
+    /// The grace period in seconds, which `deletion` and `questions` wait for. Without this, versions are purged after 5 s, beside
+    /// the measurement.
     #[arg(long)]
     grace: Option<u32>,
     /// The larger number of versions for `one-key`.

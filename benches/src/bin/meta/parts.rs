@@ -84,6 +84,7 @@ pub(crate) async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let mut server = start(arguments, &data, &tls, &operator, "first start").await?;
     let bench = Bench::connect(arguments, dir.clone(), certificates, operator).await?;
     for part in WITH_SERVER.into_iter().filter(|part| arguments.wants(*part)) {
+        bench.set_grace(arguments.grace.map_or(model::GRACE_MS, |seconds| u64::from(seconds) * 1000)).await?;
         match part {
             Part::Load => {
                 bench.load(&server).await;
@@ -97,7 +98,6 @@ pub(crate) async fn run(arguments: &Arguments) -> anyhow::Result<()> {
                 // Otherwise only the longer deletion would have purges beside it.
                 bench.set_grace(DAY_MS).await?;
                 one_key::run(&bench.client, arguments.key_versions as usize).await?;
-                bench.set_grace(model::GRACE_MS).await?;
             }
             Part::Deletion => bench.deletion().await?,
             Part::CatchUp => drop(followers::catch_up(&bench, 2, COMMITS_PER_S).await?),
@@ -249,7 +249,8 @@ impl<'a> Bench<'a> {
 
     async fn wait_for_drops(&self) -> anyhow::Result<()> {
         let patience = Duration::from_secs(self.arguments.grace.unwrap_or(0).into()) + DROPS_STALL_MAX;
-        let (mut least, mut since) = (u64::MAX, Instant::now());
+        let mut least = u64::MAX;
+        let mut since = Instant::now();
         loop {
             match left_to_drop(&self.operator.ask(wire::GetStatus::default()).await?) {
                 0 => return Ok(()),
@@ -306,13 +307,10 @@ impl<'a> Bench<'a> {
             objects as f64 / seconds,
             server.memory()[1],
         );
-        self.set_grace(model::GRACE_MS).await
+        Ok(())
     }
 
     async fn deletion(&self) -> anyhow::Result<()> {
-        if let Some(seconds) = self.arguments.grace {
-            self.set_grace(u64::from(seconds) * 1000).await?;
-        }
         let (tenant, _) = model::names(1);
         let kind = wire::TaskKind::DeleteTenant.into();
         let begin =
