@@ -97,9 +97,10 @@ impl<K: Kv> LogStore<K> {
         self.kv.bytes_of(LOG, &up_to(last).after(&key(after))).map_err(io_error)
     }
 
-    /// Returns the space of the purged entries to the file system.
+    /// Returns the space of the purged entries to the file system. The files of `META` are merged, too, since nothing else merges
+    /// them while space is short.
     pub(super) async fn reclaim(&self, purged: u64) -> io::Result<()> {
-        self.kv.reclaim(vec![(LOG, up_to(purged))]).await.map_err(io_error)
+        self.kv.reclaim(vec![(LOG, up_to(purged)), (META, KeyRange::all())]).await.map_err(io_error)
     }
 
     fn ends(&self) -> MutexGuard<'_, Ends> {

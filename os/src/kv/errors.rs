@@ -10,6 +10,14 @@ pub(super) fn from(error: rocksdb::Error, what: impl Into<String>) -> StorageErr
     StorageError::new(kind(&error), what).because(error)
 }
 
+/// Like [`from`], with advice for the operator of a daemon that does not start.
+pub(super) fn of_open(error: rocksdb::Error, mut what: String) -> StorageError {
+    if kind(&error) == StorageErrorKind::Full {
+        what += " (enlarge its file system or remove other files, but never a file of a store)";
+    }
+    from(error, what)
+}
+
 /// Converts an error of the kernel, which made the operation `what` fail.
 pub(super) fn from_io(error: io::Error, what: impl Into<String>) -> StorageError {
     let kind = match error.kind() {

@@ -17,7 +17,9 @@ const MEMTABLES_BYTES: usize = 32 * MIB;
 /// The same for the state of a metadata server. Its keys come in any order, so each flush is merged with a whole level, and fewer
 /// flushes save that work.
 const STATE_MEMTABLES_BYTES: usize = 64 * MIB;
-/// The longest log that a start has to replay. Beyond this length, all tables are written to files.
+/// The same on a very small file system. The empty memtables of the state take a quarter of it.
+const MEMTABLES_BYTES_MIN: usize = MIB;
+/// A flush of all tables begins at this length of the log. The log goes on growing during the flush, until the memtables are full.
 const WAL_BYTES_MAX: u64 = 64 << 20;
 const WAL_BYTES_MIN: u64 = 256 << 10;
 /// The default memory for blocks of files, which all stores of a process share.
@@ -133,10 +135,11 @@ impl Limits {
 
 /// Shrinks the files of a store on a small or nearly full file system. RocksDB allocates a whole write-ahead log in advance, and a
 /// compaction needs room for about a dozen files. Returns whether the file system is such a one.
-pub(super) fn fit(options: &mut Options, space: Space) -> bool {
+pub(super) fn fit(options: &mut Options, purpose: Purpose, space: Space) -> bool {
     let wal_bytes = (space.capacity_bytes / 64).min(space.available_bytes / 8).max(WAL_BYTES_MIN);
     if wal_bytes < WAL_BYTES_MAX {
         options.set_max_total_wal_size(wal_bytes);
+        shrink_memtables(options, purpose, usize::try_from(wal_bytes).unwrap_or(MIB));
         options.set_target_file_size_base(wal_bytes / 2);
         options.set_max_bytes_for_level_base(4 * wal_bytes);
         let small_bytes = usize::try_from(wal_bytes / 8).unwrap_or(MIB);
@@ -147,6 +150,17 @@ pub(super) fn fit(options: &mut Options, space: Space) -> bool {
         options.set_avoid_unnecessary_blocking_io(false);
     }
     wal_bytes < WAL_BYTES_MAX
+}
+
+/// Only full memtables stop the writes while a flush lags. The write-ahead logs then have at most twice `bytes`.
+fn shrink_memtables(options: &mut Options, purpose: Purpose, bytes: usize) {
+    let bytes = bytes.max(MEMTABLES_BYTES_MIN);
+    if purpose == Purpose::State || bytes < MEMTABLE_BYTES {
+        options.set_write_buffer_size(bytes);
+        options.set_db_write_buffer_size(bytes);
+        // Each changed table takes a whole block. By default, eight blocks would fill the memtables.
+        options.set_arena_block_size(bytes / 256);
+    }
 }
 
 /// The most compactions that a store runs at a time. RocksDB runs more than one only while a table falls behind.
@@ -184,4 +198,48 @@ fn set_rate_limit(options: &mut Options) {
     options.set_auto_tuned_ratelimiter(STATE_BYTES_PER_S_MAX, RATE_INTERVAL_MICROS, RATE_FAIRNESS);
     options.set_compaction_readahead_size(STATE_PIECE_BYTES);
     options.set_writable_file_max_buffer_size(STATE_PIECE_BYTES as u64);
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::{DB, ErrorKind, WriteOptions};
+
+    use super::*;
+    use crate::kv::space::ballast_bytes;
+
+    /// While a flush lags, writes stop before the write-ahead logs outgrow the ballast. A start has to write these logs to SST files.
+    #[test]
+    fn the_write_ahead_logs_fit_into_the_ballast() {
+        for capacity_bytes in [48 << 20, 1 << 30, 1 << 40] {
+            for (purpose, tables) in [(Purpose::Log, 1), (Purpose::State, 1), (Purpose::State, 44)] {
+                let space = Space { capacity_bytes, available_bytes: capacity_bytes };
+                let ballast = ballast_bytes(space);
+                let mut options = Limits::default().options(purpose);
+                fit(&mut options, purpose, space);
+                options.set_ratelimiter(ballast.cast_signed() / 2, RATE_INTERVAL_MICROS, RATE_FAIRNESS);
+                let bytes = log_bytes_after(&options, tables, ballast);
+                assert!((1..ballast / 3 * 2).contains(&bytes), "{bytes}: {purpose:?}, {tables}, {space:?}");
+            }
+        }
+    }
+
+    /// Writes `bytes` to a new store, or less if a write would have to wait. Returns the length of its write-ahead logs then.
+    fn log_bytes_after(options: &Options, tables: usize, bytes: u64) -> u64 {
+        let temporary = tempfile::tempdir().unwrap();
+        let names = Vec::from_iter((0..tables).map(|number| number.to_string()));
+        let families = names.iter().map(|name| (name, options.clone()));
+        let db = DB::open_cf_with_opts(options, temporary.path(), families).unwrap();
+        let mut without_waiting = WriteOptions::default();
+        without_waiting.set_no_slowdown(true);
+        for (number, name) in (0..bytes / 4000).zip(names.iter().cycle()) {
+            let table = db.cf_handle(name).unwrap();
+            if let Err(error) = db.put_cf_opt(table, number.to_be_bytes(), [7; 4000], &without_waiting) {
+                assert_eq!(error.kind(), ErrorKind::Incomplete);
+                break;
+            }
+        }
+        let files = std::fs::read_dir(temporary.path()).unwrap().map(|entry| entry.unwrap().path());
+        let logs = files.filter(|path| path.extension() == Some("log".as_ref()));
+        logs.flat_map(std::fs::metadata).map(|log| log.len()).sum()
+    }
 }

@@ -17,8 +17,8 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use super::worker::Worker;
 
-/// A start writes both write-ahead logs to SST files, which needs up to 80 MiB.
-const BALLAST_BYTES_MAX: u64 = 128 << 20;
+/// A start writes the write-ahead logs to SST files, one store after the other. Those of the state have up to 128 MiB.
+const BALLAST_BYTES_MAX: u64 = 192 << 20;
 /// Two compactions of the state fit in here.
 const COMPACTION_BYTES_MAX: u64 = 2 << 30;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -56,7 +56,7 @@ pub(super) fn guard_compactions(
         let mut families = tables.iter().filter_map(|table| db.cf_handle(table));
         // After an error, the next check tries again.
         if suspends != are_suspended && families.all(|family| db.set_options_cf(family, &option).is_ok()) {
-            tracing::info!(suspended = suspends, "automatic compactions follow the free space");
+            tracing::info!(store = %db.path().display(), suspended = suspends, "automatic compactions follow the free space");
             are_suspended = suspends;
         }
     })
@@ -74,8 +74,13 @@ fn watch(
     })
 }
 
+/// The size of the ballast on a file system.
+pub(super) fn ballast_bytes(space: Space) -> u64 {
+    (space.capacity_bytes / 8).min(BALLAST_BYTES_MAX)
+}
+
 fn adjust(ballast: &Path, space: Space) {
-    let bytes = (space.capacity_bytes / 8).min(BALLAST_BYTES_MAX);
+    let bytes = ballast_bytes(space);
     if space.available_bytes < bytes {
         if fs::remove_file(ballast).is_ok() {
             tracing::warn!(path = %ballast.display(), "the file system is nearly full: the ballast is removed");

@@ -74,8 +74,9 @@ impl OsKv {
         let options = &mut limits.options(purpose);
         let is_state = purpose == Purpose::State;
         let space = space::of(&directory.path()).filter(|_| purpose != Purpose::Index);
-        let is_small = space.is_some_and(|space| options::fit(options, space));
-        let suspends = is_state && space.is_some_and(|space| space::suspends_compactions(space, true));
+        let is_small = space.is_some_and(|space| options::fit(options, purpose, space));
+        let is_guarded = is_state || purpose == Purpose::Log;
+        let suspends = is_guarded && space.is_some_and(|space| space::suspends_compactions(space, true));
         if suspends {
             options.set_disable_auto_compactions(true);
         }
@@ -85,7 +86,7 @@ impl OsKv {
         let families = families(options, &path, tables, &what)?
             .into_iter()
             .map(|table| ColumnFamilyDescriptor::new(table, options.clone()));
-        let db = DB::open_cf_descriptors(options, &path, families).map_err(|e| errors::from(e, what()))?;
+        let db = DB::open_cf_descriptors(options, &path, families).map_err(|e| errors::of_open(e, what()))?;
         // RocksDB makes the names within the store durable, but not the name of the store itself.
         directory.sync()?;
         let (db, flush, broken) = (Arc::new(db), GroupFlush::default(), Arc::<Broken>::default());
@@ -94,7 +95,7 @@ impl OsKv {
                 (Arc::clone(&db), flush.clone(), Arc::clone(&broken), name.to_owned());
             move || flush.flush_ahead(&broken, || sync_wal(&db, &name))
         };
-        let guard = is_state
+        let guard = is_guarded
             .then(|| space::guard_compactions(directory.path(), Arc::clone(&db), tables.to_vec(), suspends));
         let syncer = is_state.then(|| WalSyncer::start(sync)).transpose();
         // The one thread serves the log and the snapshots of a metadata server, too. A small volume needs its space at once.

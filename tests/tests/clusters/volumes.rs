@@ -7,8 +7,10 @@ use std::process::Command;
 
 use cadoled::dev::Shape;
 use client::Bucket;
+use env::{Batch, KeyRange, Kv, KvRead, Kvs, Order, Purpose, StorageErrorKind};
 use futures_util::future::join_all;
 use os::Host;
+use os::kv::OsKvs;
 use prerequisites::Prerequisite;
 use proto::ErrorCode;
 use tests::{Content, TestCluster, eventually, program, put, shape};
@@ -104,6 +106,13 @@ async fn full_metadata_volumes_are_survived() {
     cluster.kill("metas");
     volumes.iter().for_each(Volume::fill);
     cluster.start_again("metas");
+    for name in &metas {
+        eventually("a server starts on its full volume", async || {
+            assert!(cluster.runs(name), "{}", cluster.log_of(name));
+            (cluster.log_of(name).matches("daemon: metadata server started").count() == 2).then_some(())
+        })
+        .await;
+    }
     eventually("health shows the refusal", async || has("METADATA_FULL").then_some(())).await;
     other("object get files/a back").ok();
     other("object rm files/a").ok();
@@ -123,4 +132,43 @@ async fn full_metadata_volumes_are_survived() {
     .await;
     cluster.run("object put file files/b").ok();
     assert!(metas.iter().all(|name| cluster.runs(name)));
+}
+
+/// The Raft log is larger than the ballast, and its compaction is due. That compaction must not take the space of the start.
+#[tokio::test]
+async fn a_start_begins_no_compaction_that_does_not_fit() {
+    if !rustix::process::geteuid().is_root() {
+        return Prerequisite::Root.skip("only root may mount file systems");
+    }
+    let temporary = tempfile::tempdir().expect("a directory");
+    let volume = Volume::mount(temporary.path().join("data"));
+    let stores = OsKvs::new(Some(volume.0.clone()));
+    let open = async |purpose, name| stores.open_for(purpose, name, &["rows"]).await;
+    let rows = |round: u8, count: u8| {
+        let mut batch = Batch::new();
+        (0..count).for_each(|number| batch.put("rows", vec![number, round], vec![7; 20_000]));
+        batch
+    };
+    drop(open(Purpose::Log, "raft").await.expect("the ballast is made"));
+    // Each round adds a file to level 0, since a copy is never compacted.
+    for round in 0..12 {
+        open(Purpose::Copy, "raft").await.expect("opened").write(rows(round, 40)).expect("written");
+    }
+    volume.fill();
+    let log = open(Purpose::Log, "raft").await.expect("opened");
+    for round in 0..20 {
+        open(Purpose::State, "state").await.expect("opened").write(rows(round, 1)).expect("written");
+    }
+    assert_eq!(log.scan("rows", &KeyRange::all(), Order::Ascending, usize::MAX).expect("read").len(), 480);
+    drop(log);
+    let warnings = fs::read_to_string(volume.0.join("raft/LOG")).expect("read");
+    assert_eq!(warnings.lines().find(|line| line.contains("No space left")), None);
+
+    // The other program takes the space of the ballast, too.
+    volume.fill();
+    let error = open(Purpose::Log, "raft").await.expect_err("full");
+    assert_eq!(error.kind(), StorageErrorKind::Full);
+    assert!(error.to_string().contains("remove other files"), "{error}");
+    fs::remove_file(volume.0.join("other")).expect("removed");
+    open(Purpose::Log, "raft").await.expect("opened");
 }
