@@ -9,17 +9,18 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{AlignedBuf, Disk, DiskFile, FileName, KvRead, Order, Priority, Read};
-use meta::raft::inspect;
-use meta::state::MetaState;
+use env::{AlignedBuf, Disk, DiskFile, FileName, Kv, KvRead, Order, Priority, Read};
+use meta::raft::{encoding, inspect};
 use meta::state::db::tables;
+use meta::state::{MetaState, Pending};
 use placement::{AdminState, Group, SlotState};
 use proto::limits::GRANT_MS;
 use proto::prost::Message;
+use proto::wire::entry::Payload;
 use proto::{DiskId, DiskUuid, ExtentId, GroupId, NodeId, ShardName, SlotIndex, StripeIndex, wire};
 use simhost::DiskDevice;
 use simhost::disk::ForensicDisk;
-use simhost::kv::ForensicKv;
+use simhost::kv::{ForensicKv, ScratchKv};
 use store::LogDamage;
 use store::offline::{Inventory, RecordPlace, open, open_with};
 
@@ -96,15 +97,23 @@ impl Rows {
     }
 }
 
-/// Returns true if the log of a server contains later entries than the last applied entry of `latest`.
-pub fn has_more_in_logs(cluster: &Cluster, latest: &Metadata) -> bool {
-    cluster.metas().iter().any(|meta| has_entries_after(meta, latest.rows.applied))
+/// The commands in at most `limit` entries of a log, from the index `first` on.
+pub(crate) fn commands(raft: &impl KvRead, first: u64, limit: usize) -> Vec<wire::Command> {
+    let entries = inspect::entries(raft, first, limit).unwrap_or_default();
+    let command = |entry| match encoding::entry(entry).payload? {
+        Payload::Command(bytes) => wire::Command::decode(bytes).ok(),
+        _ => None,
+    };
+    entries.iter().filter_map(command).flat_map(wire::Command::into_commands).collect()
 }
 
-/// Returns true if the log of the server contains entries after this index.
-pub(crate) fn has_entries_after(meta: &MetaHost, index: u64) -> bool {
-    let root = meta.process.host().kvs().forensic("raft");
-    root.and_then(|root| inspect::entries(&root, index + 1, 1).ok()).is_some_and(|found| !found.is_empty())
+/// Returns true if the log of a server contains later entries than the last applied entry of `latest`.
+pub fn has_more_in_logs(cluster: &Cluster, latest: &Metadata) -> bool {
+    let goes_on = |meta: &Arc<MetaHost>| {
+        let root = meta.process.host().kvs().forensic("raft")?;
+        Some(!inspect::entries(&root, latest.rows.applied + 1, 1).ok()?.is_empty())
+    };
+    cluster.metas().iter().any(|meta| goes_on(meta).unwrap_or(false))
 }
 
 /// The metadata of the server with the latest applied entry. `None` before the cluster is bootstrapped.
@@ -115,6 +124,11 @@ pub fn latest(cluster: &Cluster) -> Option<Metadata> {
 /// The [`latest`] metadata, for checks that fail without it.
 pub(crate) fn metadata(cluster: &Cluster) -> Result<Metadata, &'static str> {
     latest(cluster).ok_or("no metadata can be read")
+}
+
+fn is_released(rows: &impl KvRead, group: GroupId, extent: ExtentId) -> bool {
+    let get = |table| rows.get(table, &tables::extent_key(group, extent));
+    matches!((get(tables::RECODED), get(tables::EXTENTS)), (Ok(Some(_)), Ok(None)))
 }
 
 impl Metadata {
@@ -154,8 +168,29 @@ impl Metadata {
 
     /// Whether a recoding has released the shards of the extent.
     pub(crate) fn is_released(&self, group: GroupId, extent: ExtentId) -> bool {
-        self.is_recoded(group, extent)
-            && matches!(self.rows.kv.get(tables::EXTENTS, &tables::extent_key(group, extent)), Ok(None))
+        is_released(&self.rows.kv, group, extent)
+    }
+
+    /// The same, after this server has applied its whole log. A power loss takes the state back to its last flush.
+    pub(crate) fn is_released_by_log(&self, group: GroupId, extent: ExtentId) -> bool {
+        self.is_released(group, extent)
+            || self.replayed().is_some_and(|rows| is_released(&rows, group, extent))
+    }
+
+    /// A copy of the rows, with the commands that are only in the log.
+    fn replayed(&self) -> Option<ScratchKv> {
+        let log = self.rows.meta.process.host().kvs().forensic("raft")?;
+        let rows = self.rows.kv.scratch();
+        let mut machine = self.machine.clone();
+        for entry in inspect::entries(&log, self.rows.applied + 1, usize::MAX).ok()? {
+            let index = entry.log_id.index;
+            for (position, command) in commands(&log, index, 1).into_iter().enumerate() {
+                let mut pending = Pending::new();
+                machine.apply_within(&rows, index, position, command, &mut pending).ok()?;
+                rows.write(pending.into_batch()).ok()?;
+            }
+        }
+        Some(rows)
     }
 
     /// Returns true if these disks have enough shards of each stripe.

@@ -8,7 +8,6 @@ mod invented;
 
 use env::kv::Change;
 use env::{Batch, KeyRange, Kv, KvRead, Order, StorageError};
-use meta::raft::{encoding, inspect};
 use meta::state::cluster::can_stop::{self, ReportedDisks};
 use meta::state::cluster::status;
 use meta::state::db::tables;
@@ -20,13 +19,12 @@ use placement::Node;
 use proto::prost::Message;
 use proto::wire;
 use proto::wire::can_stop::Daemons;
-use proto::wire::entry::Payload;
 use proto::wire::outcome::Outcome;
 use simhost::Stream;
 use simhost::kv::ScratchKv;
 
 use crate::world::cluster::Cluster;
-use crate::world::oracle::{Metadata, Rows};
+use crate::world::oracle::{self, Metadata, Rows};
 use crate::world::traffic::changed;
 use crate::world::verdict::Kind;
 
@@ -60,17 +58,7 @@ pub(super) fn check(cluster: &Cluster, latest: &Metadata, turn: usize) {
 fn commands(rows: &Rows) -> Vec<Vec<u8>> {
     let Some(root) = rows.meta.process.host().kvs().forensic("raft") else { return Vec::new() };
     let first = rows.applied.saturating_sub(PAST as u64);
-    let entries = inspect::entries(&root, first, PAST).unwrap_or_default();
-    let command = |entry| match encoding::entry(entry).payload {
-        Some(Payload::Command(command)) => wire::Command::decode(command).ok(),
-        _ => None,
-    };
-    entries
-        .iter()
-        .filter_map(command)
-        .flat_map(wire::Command::into_commands)
-        .map(|it| it.encode_to_vec())
-        .collect()
+    oracle::commands(&root, first, PAST).iter().map(Message::encode_to_vec).collect()
 }
 
 fn carry_out(latest: &Rows, draws: &Stream) -> Result<(), String> {

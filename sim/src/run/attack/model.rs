@@ -7,20 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use env::KvRead;
-use meta::raft::{encoding, inspect};
+use meta::raft::inspect;
 use meta::state::db::tables as t;
 use meta::state::protect::time::JUMPS_MS_MAX;
 use proto::limits::HOUR_MS;
-use proto::prost::Message;
 use proto::wire;
 use proto::wire::command::Action;
-use proto::wire::entry::Payload;
 
 use super::contents::{Contents, Name, Version, rows};
 use super::{NEIGHBOUR, STOLEN_KEY, VICTIM};
 use crate::checkers::attack::{FREEZE, GRACE, LIMITS, LOCKS, SALVAGE};
 use crate::world::excuse::Excuse;
 use crate::world::fault_state::Restores;
+use crate::world::oracle;
 use crate::world::plan::Plan;
 use crate::world::verdict::millis;
 
@@ -202,18 +201,9 @@ impl Model {
         if count == 0 {
             return Ok(());
         }
-        let entries = inspect::entries(raft, self.state.applied + 1, count).unwrap_or_default();
-        let command = |entry| match encoding::entry(entry).payload? {
-            Payload::Command(bytes) => wire::Command::decode(bytes).ok(),
-            _ => None,
-        };
+        let commands = oracle::commands(raft, self.state.applied + 1, count);
         let (before, after) = (std::mem::take(&mut self.state), State::read(kv, applied.index));
-        let step = Step {
-            before: &before,
-            after: &after,
-            commands: entries.iter().filter_map(command).flat_map(wire::Command::into_commands).collect(),
-            facts,
-        };
+        let step = Step { before: &before, after: &after, commands, facts };
         let checked = self.check(&step);
         self.note_point(&step);
         if step.restores()

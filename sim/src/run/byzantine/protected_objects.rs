@@ -41,16 +41,6 @@ impl ProtectedObject {
     }
 }
 
-/// Whether all these servers have released the extent of the shard.
-///
-/// A power loss takes a state back to its last flush, and the server then applies its log again. Until then the release may be
-/// in the log alone. A later check judges that server.
-fn have_all_released(states: &[Metadata], shard: &ShardName) -> bool {
-    let has_released = |state: &Metadata| state.is_released(shard.group, shard.extent);
-    let is_behind = |state: &Metadata| oracle::has_entries_after(&state.rows.meta, state.rows.applied);
-    states.iter().any(has_released) && states.iter().all(|state| has_released(state) || is_behind(state))
-}
-
 impl ByzantineRun {
     /// Puts an object, which must survive from then on.
     pub(super) async fn put(
@@ -100,7 +90,11 @@ impl ByzantineRun {
             |shard: &ShardName| disks.by_uuid.values().any(|disk| disk.shards.get(shard) == Some(&true));
         for shard in self.rewriter.committed_shards() {
             // The recovery reads the successors of such an extent.
-            let is_released = || self.rewriter.has_forked_log() && have_all_released(&states, &shard);
+            let is_released = || {
+                self.rewriter.has_forked_log()
+                    && states.iter().any(|state| state.is_released(shard.group, shard.extent))
+                    && states.iter().all(|state| state.is_released_by_log(shard.group, shard.extent))
+            };
             self.require(exists(&shard) || is_released(), format!("shard {shard} is on no disk any more"));
         }
     }
