@@ -84,6 +84,7 @@ class Rotation(WithKeys):
         self.assertEqual(uses, [("retired", 0, 0), ("retired", 0, 0), ("current", 1, 1)])
         for key, refusal in [(legacy, "only a legacy key opens"), (retired, "--early"), (current, "not retired")]:
             self.assertIn(refusal, main.ctl(f"s3 sealing-key rm {key['id']} --yes", FAILED))
+        self.assertIn("only for a new cluster", main.ctl("s3 sealing-key rotation"))
         self.assertRegex(main.ctl(f"{ERASE} --yes", FAILED), "cannot be erased now.*archive")
         counted = self.census()["under_tenant_keys"]
         tenant.aws("s3 cp s3://archive/manual s3://archive/manual --sse AES256")

@@ -9,6 +9,7 @@
 //! [`Rotation`] has the order of the steps, and their guards.
 
 mod erasure;
+mod removal;
 mod sealed;
 mod sequence;
 
@@ -27,6 +28,7 @@ use crate::seal::KeyId;
 use crate::sealer::Sealer;
 
 pub use erasure::{ErasureStage, wrapping_keys};
+pub use removal::{KeyRemoval, RETIRED_KEPT_DAYS, RETIRED_KEPT_MS};
 pub use sealed::Sealed;
 pub use sequence::{Operator, Progress, Rotation, RotationError, Start};
 

@@ -298,6 +298,6 @@ fn check_gateways(operator: &impl Operator, sealed: &Sealed) -> Result<(), Rotat
     Ok(())
 }
 
-fn refused(reason: impl Into<String>) -> RotationError {
+pub(super) fn refused(reason: impl Into<String>) -> RotationError {
     RotationError::Refused(reason.into())
 }

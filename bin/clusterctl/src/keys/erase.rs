@@ -7,15 +7,15 @@ use os::Host;
 use proto::wire::change_request::Change;
 use proto::wire::{self, Sealing, TenantKey, TenantKeys};
 use proto::{ErrorCode, Failure, TenantName};
-use s3::rotation::{ErasureStage, wrapping_keys};
+use s3::rotation::{ErasureStage, RETIRED_KEPT_DAYS, RETIRED_KEPT_MS, wrapping_keys};
 use s3::{KeyId, TENANT_KEY_TTL};
 use serde_json::{Value, json};
 
 use super::copies::Copies;
 use super::encryption::Census;
 use super::file::KeyFile;
+use super::names;
 use super::rotate::{self, Pace};
-use super::{RETIRED_KEPT_DAYS, RETIRED_KEPT_MS, names};
 use crate::incident::{labelled, quantity_text};
 use crate::output::note;
 use crate::protect::approval::Request;

@@ -9,17 +9,12 @@ pub(crate) mod sealing;
 pub(crate) mod tenant;
 
 use anyhow::Context;
-use proto::limits::DAY_MS;
 use proto::wire::change_request::Change;
 use s3::{KeyId, Keychain};
 
 use crate::Session;
 use crate::output::note;
 use file::KeyFile;
-
-/// A retired key is kept as long as a vault keeps its recovery points by default.
-const RETIRED_KEPT_DAYS: u64 = 30;
-const RETIRED_KEPT_MS: u64 = RETIRED_KEPT_DAYS * DAY_MS;
 
 /// Prepares the approval of a change of keys. The cluster cannot tell a wrap from garbage, so the second operator opens each one.
 pub(crate) async fn review(session: &Session, change: &Change) -> anyhow::Result<()> {

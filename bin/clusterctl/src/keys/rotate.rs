@@ -9,11 +9,10 @@ use os::rng::OsRng;
 use proto::Timestamp;
 use proto::wire::change_request::Change;
 use proto::wire::{RetireSealingKeys, TenantKeys};
-use s3::rotation::{Operator, Progress, Resealed, Rotation, Start};
+use s3::rotation::{Operator, Progress, RETIRED_KEPT_DAYS, Resealed, Rotation, Start};
 use s3::{KeyId, KeyRing};
 use serde_json::json;
 
-use super::RETIRED_KEPT_DAYS;
 use super::file::KeyFile;
 use crate::output::{count, note};
 use crate::protect::approval::Request;

@@ -1,21 +1,17 @@
 //! `clusterctl s3 sealing-key`: creates the file, shows its keys, and adds or removes old ones.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Context, bail, ensure};
-use client::Cluster;
-use os::Host;
+use anyhow::bail;
 use os::rng::OsRng;
-use proto::wire;
 use s3::ring::RingKey;
-use s3::rotation::Sealed;
+use s3::rotation::{KeyRemoval, RETIRED_KEPT_MS, Sealed};
 use s3::{KeyId, KeyRing};
 use serde_json::json;
 
 use super::file::KeyFile;
-use super::{RETIRED_KEPT_MS, names, rotate};
+use super::{names, rotate};
 use crate::incident::labelled;
 use crate::output::{count, note, table};
 use crate::question::ask;
@@ -91,13 +87,20 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
 }
 
 fn report_new(session: &Session, file: &Path) {
-    session.format.print(&json!({ "file": file }), || {
-        format!(
-            "created {}: back it up, copy it to each S3 gateway, and add it to clusterctl.toml:\n[s3]\nsealing_key = {:?}",
-            file.display(),
+    let new = file.canonicalize().ok();
+    let configured = session.s3().ok().and_then(|s3| s3.sealing_key.canonicalize().ok());
+    let advice = match configured.filter(|configured| Some(configured) != new.as_ref()) {
+        Some(configured) => format!(
+            "this key opens nothing that {} has sealed, so use it only for a new cluster\n\
+             to replace the key of a running cluster: clusterctl s3 sealing-key rotate",
+            configured.display()
+        ),
+        None => format!(
+            "back it up, copy it to each S3 gateway, and add it to clusterctl.toml:\n[s3]\nsealing_key = {:?}",
             file.display().to_string()
-        )
-    });
+        ),
+    };
+    session.format.print(&json!({ "file": file }), || format!("created {}: {advice}", file.display()));
 }
 
 async fn status(session: &Session) -> anyhow::Result<ExitCode> {
@@ -179,24 +182,16 @@ fn next_step(file: &KeyFile, sealed: &Sealed, lagging: &[String]) -> Option<Stri
 }
 
 async fn remove(session: &Session, &Removal { id, early, yes }: &Removal) -> anyhow::Result<()> {
-    let (mut file, cluster) = (KeyFile::configured(session)?, session.connect().await?);
-    let (sealed, key) =
-        (Sealed::read(&cluster).await?, file.ring.keys().iter().find(|key| key.id == id).cloned());
-    let key = key.with_context(|| {
-        format!("the file has no key {id}: `clusterctl s3 sealing-key status` lists its keys")
-    })?;
-    sealed.check_is_known(&file.ring, &file.name())?;
-    file.ring.remove(id)?;
-    ensure!(
-        sealed.uses(&key) == (0, 0) && sealed.sealing.current != id.0,
-        "the cluster still has values under key {id}: see `clusterctl s3 sealing-key status`"
-    );
-    if key.is_legacy {
-        check_no_legacy_objects(&cluster, &sealed).await?;
+    let mut file = KeyFile::configured(session)?;
+    let cluster = session.connect().await?;
+    let sealed = Sealed::read(&cluster).await?;
+    let removal =
+        KeyRemoval { id, file_name: file.name(), retired_ms: file.retired_ms(id).filter(|_| !early) };
+    let spinner = progress::spinner("searching for uses of the key");
+    let key = removal.run::<_, anyhow::Error>(&cluster, &sealed, &mut file.ring).await;
+    spinner.finish_and_clear();
+    if key?.is_legacy {
         note("objects of the first format in backups, in the vault and in deleted tenants need this key");
-    }
-    if let Some(retired_ms) = file.retired_ms(id).filter(|_| !early) {
-        check_outlived(&cluster.admin().status().await?, retired_ms)?;
     }
     note("backups and recovery points from before its retirement lose their access keys and tenant keys");
     let erasures = sealed.erasures(id);
@@ -211,47 +206,6 @@ async fn remove(session: &Session, &Removal { id, early, yes }: &Removal) -> any
             file.path.display()
         )
     });
-    Ok(())
-}
-
-/// Refuses while backups or recovery points from before a retirement are likely to be needed.
-fn check_outlived(status: &wire::GetStatusReply, retired_ms: u64) -> anyhow::Result<()> {
-    let until_ms = retired_ms + RETIRED_KEPT_MS;
-    ensure!(
-        until_ms <= status.cluster_time_ms,
-        "backups and recovery points of all tenants may need the key until {}: wait, or add --early",
-        time(until_ms)
-    );
-    let points = status.sites.iter().flat_map(|sites| &sites.copies).flat_map(|copy| &copy.points);
-    let mut times_ms =
-        points.map(|point| point.point_ms).chain(status.upkeep.iter().map(|upkeep| upkeep.backup_ms));
-    ensure!(
-        !times_ms.any(|ms| (1..retired_ms).contains(&ms)),
-        "the last backup or recovery point still needs the key: see `clusterctl health`, or add --early"
-    );
-    Ok(())
-}
-
-async fn check_no_legacy_objects(cluster: &Cluster<Host>, sealed: &Sealed) -> anyhow::Result<()> {
-    let present = cluster.admin().tenants().await?.into_iter().map(|tenant| tenant.name);
-    let tenants: BTreeSet<_> = present.chain(sealed.tenants.iter().map(|row| row.tenant.clone())).collect();
-    let bar = progress::counter("searching the tenants", tenants.len() as u64);
-    for tenant in tenants {
-        let versions = cluster
-            .admin()
-            .count_encrypted(&tenant.parse()?)
-            .await?
-            .first_format
-            .unwrap_or_default()
-            .versions;
-        ensure!(
-            versions == 0,
-            "tenant {tenant} has {} that only a legacy key opens: see `clusterctl s3 encryption status --count`",
-            count(versions, "version")
-        );
-        bar.inc(1);
-    }
-    bar.finish_and_clear();
     Ok(())
 }
 
@@ -271,28 +225,4 @@ fn merge(session: &Session, other: &Path) -> anyhow::Result<()> {
         ),
     });
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A retired key stays for 30 days, and as long as the last backup or a newest recovery point is older than its retirement.
-    #[test]
-    fn needed_keys_stay() {
-        let may_go = |(age_ms, backup_ms, point_ms): (u64, u64, u64)| {
-            let mut status = wire::GetStatusReply { cluster_time_ms: 100 + age_ms, ..Default::default() };
-            status.upkeep.get_or_insert_default().backup_ms = backup_ms;
-            let points = vec![wire::BucketPoint { point_ms, ..Default::default() }];
-            status
-                .sites
-                .get_or_insert_default()
-                .copies
-                .push(wire::CopyStatus { points, ..Default::default() });
-            check_outlived(&status, 100).is_ok()
-        };
-        let kept = RETIRED_KEPT_MS;
-        assert_eq!([(kept, 0, 0), (kept, 101, 101)].map(may_go), [true; 2]);
-        assert_eq!([(kept - 1, 101, 101), (kept, 99, 101), (kept, 101, 99)].map(may_go), [false; 3]);
-    }
 }

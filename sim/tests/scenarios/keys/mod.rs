@@ -95,10 +95,16 @@ fn the_first_rotation_brings_tenant_keys() {
         assert!(OBJECT.read(&late).await.unwrap_err().message.contains(&id.to_string()));
         assert!(late.check_health().await.is_err());
 
-        let (work, from) = (OBJECT.context(&first).await.unwrap(), GetRequest::new("0", None).unwrap());
+        let legacy = ring.keys()[0].id;
+        let refusal = site.remove_key(&mut ring, legacy).await.unwrap_err().to_string();
+        assert!(refusal.contains("1 version that only a legacy key opens"), "{refusal}");
+        let work = OBJECT.context(&first).await.unwrap();
+        let from = GetRequest::new("0", None).unwrap();
         let options = s3::copy::CopyOptions { replaces_tags: true, ..Default::default() };
         work.copy_object((BUCKET, from), (BUCKET, "0"), options, Condition::None).await.unwrap();
-        ring.remove(ring.keys()[0].id).unwrap();
+        // The replaced version needs the key until it is purged.
+        world.sleep(cluster.plan.tunables.grace + Duration::from_mins(1)).await;
+        site.remove_key(&mut ring, legacy).await.unwrap();
         late.set_ring(ring);
         OBJECT.read(&late).await.unwrap();
         world.sleep(REPORTED).await;

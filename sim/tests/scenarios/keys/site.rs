@@ -1,5 +1,6 @@
 //! Tenants, gateways and operators with a sealing key file.
 
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use s3::get::GetRequest;
 use s3::keys::Preset;
 use s3::put::{Attributes, Condition, PutResult};
 use s3::uploads::UploadRef;
-use s3::{Gateway, KeyError, KeyRing, Limits, RequestContext, Settings, rotation};
+use s3::{Gateway, KeyError, KeyId, KeyRing, Limits, RequestContext, Settings, rotation};
 use sim::world::cluster::{BUCKET, Cluster, PROFILE};
 use simhost::{SimEnv, Stream};
 
@@ -102,6 +103,12 @@ impl Site {
         let ask = async || self.alice.tenant_keys(&tenant.parse().unwrap()).await;
         let reply = self.cluster.persist(Duration::from_mins(10), Duration::from_secs(1), ask).await.unwrap();
         rotation::ErasureStage::of(&reply.keys.unwrap(), &reply.sealing.unwrap(), ring)
+    }
+
+    /// Removes a sealing key without waiting for the end of older backups.
+    pub(super) async fn remove_key(&self, ring: &mut KeyRing, id: KeyId) -> Result<(), Box<dyn Error>> {
+        let removal = rotation::KeyRemoval { id, file_name: "the file".to_owned(), retired_ms: None };
+        removal.run(&self.alice, &rotation::Sealed::read(&self.alice).await?, ring).await.map(drop)
     }
 }
 

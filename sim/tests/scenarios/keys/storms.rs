@@ -83,7 +83,7 @@ fn run(seed: u64) -> bool {
 
         assert!(matches!(site.erasure(ERASED, &ring).await, ErasureStage::Rotated(_)));
         for key in ring.clone().keys().iter().filter(|key| key.is_retired && !key.is_legacy) {
-            ring.remove(key.id).unwrap();
+            site.remove_key(&mut ring, key.id).await.unwrap();
         }
         assert_eq!(site.erasure(ERASED, &ring).await, ErasureStage::SealingKeysRemoved);
         world.sleep(TENANT_KEY_TTL).await;
