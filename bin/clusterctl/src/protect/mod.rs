@@ -35,7 +35,7 @@ enum Command {
         #[arg(long)]
         off: bool,
     },
-    /// Let nodes serve shards only to clients with a grant. Upgrade all clients to 0.2.0 or later first.
+    /// Let nodes serve shards only to clients with a capability token. Upgrade all clients to 0.2.0 or later first.
     Grants {
         /// Switch it off, which takes two operators.
         #[arg(long)]
