@@ -356,7 +356,8 @@ fn metrics_have_the_recovery_points() {
 /// The manual lists exactly the metrics that exist, and alerts and dashboards ask for no others.
 #[test]
 fn names_agree() {
-    let (text, manual) = (scrape(), read("docs/metrics.md"));
+    let text = scrape();
+    let manual = read("docs/metrics.md");
     assert_eq!(names(&manual), names(&text));
     for file in dashboards::dashboards().map(|(_, file)| file).iter().chain([&alerts::rules()]) {
         assert!(names(file).is_subset(&names(&text)), "{:?}", &names(file) - &names(&text));

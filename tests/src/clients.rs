@@ -74,7 +74,8 @@ impl Load {
     /// Waits until `more` further operations have succeeded, and prints the duration of the slowest one since the last
     /// call.
     pub async fn go_on(&self, more: u64, when: &str) {
-        let (start, from) = (Instant::now(), self.shared.done.load(Ordering::Relaxed));
+        let start = Instant::now();
+        let from = self.shared.done.load(Ordering::Relaxed);
         while self.shared.done.load(Ordering::Relaxed) < from + more {
             let failures = lock(&self.shared.failures).join("\n");
             assert!(failures.is_empty(), "{when}: operations failed:\n{failures}");

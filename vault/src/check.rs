@@ -118,7 +118,9 @@ impl<E: Env> Check<E> {
             .as_ref()
             .and_then(|(name, sum)| RowName::decode(&name[..]).ok().zip(Summary::decode(&sum[..]).ok()));
         let (after, summary) = partial.unzip();
-        let (mut summary, stated, mut has_encrypted) = (summary.unwrap_or_default(), point.summary(), false);
+        let mut summary = summary.unwrap_or_default();
+        let stated = point.summary();
+        let mut has_encrypted = false;
         let rows = try_unfold(Rows::new(&self.vault, of, point.number, after), |mut rows| async {
             Ok(rows.next().await.map_err(Error::Local)?.map(|row| (row, rows)))
         });
@@ -129,7 +131,9 @@ impl<E: Env> Check<E> {
             let is_drawn = self
                 .sample
                 .is_none_or(|sample| self.vault.env().rng().u64() % stated.versions.max(1) < sample);
-            let (check, of, reads) = (self.clone(), of.clone(), is_drawn || is_first_encrypted);
+            let check = self.clone();
+            let of = of.clone();
+            let reads = is_drawn || is_first_encrypted;
             let keys = keys.clone();
             let work = async move {
                 Ok::<_, Error>((check.row(&of, &row, Option::as_ref(&keys), reads).await, row))
@@ -192,7 +196,8 @@ impl<E: Env> Check<E> {
             return Seen::Row;
         };
         if let Some(record) = row.tenant_record() {
-            let (keys, mut chain) = (record.keys.unwrap_or_default().keys, Keychain::new(ring));
+            let keys = record.keys.unwrap_or_default().keys;
+            let mut chain = Keychain::new(ring);
             let unopened = |key: &wire::TenantKey| {
                 Some(Seen::Unopened(
                     format!("tenant key {}", KeyId(key.id)),

@@ -131,7 +131,8 @@ pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathB
     } else {
         eprintln!("building {names}: the first time with all libraries, {FIRST_BUILD}");
     }
-    let (began, cpu_before) = (Instant::now(), procfs::cpu_seconds_of_children());
+    let began = Instant::now();
+    let cpu_before = procfs::cpu_seconds_of_children();
     // Cargo compiles each library with the features that any selected package wants. With the whole workspace, programs
     // and tests share all libraries. Programs that operators install must not get the features of the tests.
     let is_installed =

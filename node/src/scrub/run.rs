@@ -147,7 +147,8 @@ fn choose<E: DaemonEnv>(
         return Ok(Next::Wait(LOOK_MAX));
     }
     let hurries = level == Level::Shards;
-    let (now, period) = (node.membership.leader.cluster_now(), period_of(&node.options, level));
+    let now = node.membership.leader.cluster_now();
+    let period = period_of(&node.options, level);
     Ok(failures.choose(groups, node.env.clock().now(), |groups| {
         schedule::next(groups.iter().copied().map(read), since, now, period, hurries)
     }))

@@ -161,7 +161,9 @@ mod tests {
     fn failing_groups_leave_turns_to_the_others() {
         let second = Duration::from_secs(1);
         let mut read = BTreeMap::from_iter((1..=6).map(|group| (GroupId(group), Timestamp::ZERO)));
-        let (mut failures, mut now, mut turns) = (Failures::default(), Monotonic::default(), Vec::new());
+        let mut failures = Failures::default();
+        let mut now = Monotonic::default();
+        let mut turns = Vec::new();
         for _ in 0..12 {
             let schedule =
                 |groups: &[GroupId]| next(groups.iter().map(|it| (*it, read[it])), None, NOW, PERIOD, true);

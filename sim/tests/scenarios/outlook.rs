@@ -55,7 +55,8 @@ fn forecasts_and_metrics_come_true() {
 #[test]
 fn health_says_when_puts_fail() {
     scenario(Plan::bench(5), async |cluster, world| {
-        let (admin, bucket) = (cluster.admin().await.unwrap(), bucket(cluster).await);
+        let admin = cluster.admin().await.unwrap();
+        let bucket = bucket(cluster).await;
         let mut failures = 0;
         for node in &cluster.nodes()[..8] {
             node.process.kill(Death::Power, 9000 * SECOND);

@@ -216,7 +216,8 @@ fn false_complaints_cause_few_probes() {
 #[test]
 fn a_timeout_names_the_whole_limit() {
     scenario(plan(3), async |cluster, world| {
-        let (calls, host) = (Calls::watch(world), world.add_host("reader", "operator/bob".parse().unwrap()));
+        let calls = Calls::watch(world);
+        let host = world.add_host("reader", "operator/bob".parse().unwrap());
         let mut options = client::Options::new(cluster.meta_addresses());
         options.timeout = SECOND;
         let client = client::Cluster::connect(host.boot(), options).await.unwrap();

@@ -25,7 +25,8 @@ pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
     thread::sleep(Duration::from_mins(1));
     let scrubbing = measure(&cluster, "during the first scrub")?;
     cluster.wait_scrubbed()?;
-    let (scrubbed_s, idle) = (began.elapsed().as_secs(), measure(&cluster, "idle")?);
+    let scrubbed_s = began.elapsed().as_secs();
+    let idle = measure(&cluster, "idle")?;
     let groups = &cluster.status()?["redundancy"]["groups"];
     println!("{}; {groups} groups; the first scrub has ended after {scrubbed_s} s", machine());
     println!("{}", table(&["% of a core", "leader", "follower", "node with 20 disks"], [scrubbing, idle]));

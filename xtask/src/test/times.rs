@@ -24,7 +24,8 @@ impl Times {
         name: &'static str,
         work: impl FnOnce() -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
-        let (began, cpu_before) = (Instant::now(), procfs::cpu_seconds_of_children());
+        let began = Instant::now();
+        let cpu_before = procfs::cpu_seconds_of_children();
         let done = work();
         self.steps.push((name, began.elapsed(), procfs::cpu_seconds_of_children() - cpu_before));
         done

@@ -7,7 +7,8 @@ use crate::heal::{DiskConditions, Healer};
 /// Carries out the healer's moves with these disks out, until there are none. Only the given nodes work. Returns the number of
 /// moves.
 fn replace(cluster: &mut Cluster, out: &[u32], nodes: &[u32]) -> usize {
-    let (mut healer, mut moves) = (Healer::new(), 0);
+    let mut healer = Healer::new();
+    let mut moves = 0;
     let out =
         DiskConditions { out: out.iter().copied().map(proto::DiskId).collect(), ..DiskConditions::default() };
     loop {
@@ -96,7 +97,9 @@ fn replacements_are_replaced() {
     let slot = group.slots[0];
     let used: Vec<u32> = group.slots.iter().map(|slot| slot.disk.0.div_ceil(2)).collect();
     let to = [1, 2, 3, 5].into_iter().find(|node| !used.contains(node)).unwrap();
-    let (group, epoch, to_disk) = (group.id.0, group.epoch.0, to * 2);
+    let epoch = group.epoch.0;
+    let to_disk = to * 2;
+    let group = group.id.0;
     cluster.done(Action::MoveSlot(wire::MoveSlot { group, slot: 0, epoch, to_disk, task: 0 }));
     cluster.set_node(to, Health::Down);
     replace(&mut cluster, &[to_disk], &[]);
@@ -140,7 +143,8 @@ fn the_last_shards_are_waited_for() {
 fn leftovers_do_not_wait_for_lost_disks() {
     let mut cluster = Cluster::with_racks(4);
     let put = cluster.extents("k", &[100_000]).unwrap();
-    let (group, extent) = (proto::GroupId(put.extents[0].group), put.extents[0].id.clone());
+    let extent = put.extents[0].id.clone();
+    let group = proto::GroupId(put.extents[0].group);
     cluster.commit(put);
     let slots = cluster.state.map().groups()[&group].slots.clone();
     let node = |disk: proto::DiskId| disk.0.div_ceil(2);
@@ -155,7 +159,8 @@ fn leftovers_do_not_wait_for_lost_disks() {
     }
     cluster.set_node(away, Health::Down);
     let lost = |missing| {
-        let (slot, disk) = (1, slots[1].disk);
+        let slot = 1;
+        let disk = slots[1].disk;
         let item = wire::SlotFilled { group: group.0, extent: extent.clone(), slot, disk: disk.0, epoch: 3 };
         let (lost, filled) = if missing { (vec![item], vec![]) } else { (vec![], vec![item]) };
         Action::ReportWork(wire::ReportWork { node: node(disk), lost, filled, ..Default::default() })
@@ -240,7 +245,8 @@ fn the_worst_come_first() {
             groups.map(|group| placement::tolerance(map, &map.profiles()[&group.profile], &group.slots, 0));
         left.filter(|left| left.readable).map(|left| left.disks).collect::<BTreeSet<u32>>()
     };
-    let (chosen, others) = (tolerated(true), tolerated(false));
+    let chosen = tolerated(true);
+    let others = tolerated(false);
     assert!(chosen.last() <= others.first() && chosen.first() < others.last(), "{chosen:?} {others:?}");
 }
 
@@ -257,7 +263,9 @@ fn moves_do_not_hold_up_repair() {
     for group in groups.iter().filter(|group| !lost.contains(&group.slots[0].disk)) {
         let to = placement::relocate(cluster.state.map(), group, proto::SlotIndex(0)).unwrap();
         if moves < 256 && !lost.contains(&to.to) {
-            let (group, epoch, to_disk) = (group.id.0, group.epoch.0, to.to.0);
+            let epoch = group.epoch.0;
+            let to_disk = to.to.0;
+            let group = group.id.0;
             cluster.done(Action::MoveSlot(wire::MoveSlot { group, slot: 0, epoch, to_disk, task: 0 }));
             moves += 1;
         }
@@ -290,7 +298,8 @@ fn the_worst_of_many_come_first() {
     let worst: BTreeSet<u32> = worst.map(|group| group.id.0).collect();
     assert!((1..=16).contains(&worst.len()), "{}", worst.len());
     let conditions = DiskConditions { out: [11, 12].map(proto::DiskId).into(), ..DiskConditions::default() };
-    let (mut healer, mut moved) = (Healer::new(), BTreeSet::new());
+    let mut healer = Healer::new();
+    let mut moved = BTreeSet::new();
     // Some groups of the first profile tolerate no further loss either.
     for _ in 0..2 {
         let view = cluster.pending.over(&cluster.kv);

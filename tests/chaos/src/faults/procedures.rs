@@ -220,7 +220,8 @@ pub(crate) fn replace_failed_disks(cluster: &Cluster) -> anyhow::Result<()> {
 
 /// A disk that works is drained first.
 fn replace_disk(cluster: &Cluster, node: &Machine, number: usize, works: bool) -> anyhow::Result<()> {
-    let (volume, name) = (&node.volumes[number], format!("disk-{number}"));
+    let volume = &node.volumes[number];
+    let name = format!("disk-{number}");
     let find = || {
         let status = cluster.status()?;
         let mut there = disks(&status).filter(|disk| u64::from(disk.node) == node.id() && disk.name == name);
