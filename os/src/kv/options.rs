@@ -217,6 +217,8 @@ mod tests {
                 let mut options = Limits::default().options(purpose);
                 fit(&mut options, purpose, space);
                 options.set_ratelimiter(ballast.cast_signed() / 2, RATE_INTERVAL_MICROS, RATE_FAIRNESS);
+                // Obsolete logs must not be counted.
+                options.set_avoid_unnecessary_blocking_io(false);
                 let bytes = log_bytes_after(&options, tables, ballast);
                 assert!((1..ballast / 3 * 2).contains(&bytes), "{bytes}: {purpose:?}, {tables}, {space:?}");
             }
