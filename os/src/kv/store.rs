@@ -82,7 +82,7 @@ impl OsKv {
         }
         let path = directory.store(name);
         let what = || format!("cannot open the store {name}");
-        let pool_share = PoolShare::new(purpose);
+        let pool_share = PoolShare::new(purpose, is_small);
         let families = families(options, &path, tables, &what)?
             .into_iter()
             .map(|table| ColumnFamilyDescriptor::new(table, options.clone()));

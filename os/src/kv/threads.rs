@@ -22,8 +22,8 @@ pub(super) struct PoolShare {
 }
 
 impl PoolShare {
-    /// Adds the compactions of one more store, and resizes the pools.
-    pub(super) fn new(purpose: Purpose) -> Self {
+    /// Adds the compactions of one more store, and resizes the pools. `is_small` says that its volume is small or nearly full.
+    pub(super) fn new(purpose: Purpose, is_small: bool) -> Self {
         let (mut all, compactions) = (COMPACTIONS.lock(), usize::from(compactions_max(purpose)));
         *all += compactions;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -32,8 +32,9 @@ impl PoolShare {
             Ok(mut process) => {
                 process.set_high_priority_background_threads(threads);
                 process.set_low_priority_background_threads(threads);
-                // Every client waits for a metadata server. Its merges take a whole core for seconds, and can wait.
-                if purpose == Purpose::State {
+                // Every client waits for a metadata server. Its merges take a whole core for seconds, and can wait. But a
+                // small volume would fill up while they wait for a busy processor.
+                if purpose == Purpose::State && !is_small {
                     process.lower_thread_pool_cpu_priority();
                 }
             }
