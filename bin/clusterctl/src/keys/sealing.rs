@@ -87,17 +87,18 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
 }
 
 fn report_new(session: &Session, file: &Path) {
-    let new = file.canonicalize().ok();
-    let configured = session.s3().ok().and_then(|s3| s3.sealing_key.canonicalize().ok());
-    let advice = match configured.filter(|configured| Some(configured) != new.as_ref()) {
-        Some(configured) => format!(
+    let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let new = resolved(file);
+    let advice = match session.s3().map(|s3| resolved(&s3.sealing_key)) {
+        Ok(configured) if configured != new => format!(
             "this key opens nothing that {} has sealed, so use it only for a new cluster\n\
              to replace the key of a running cluster: clusterctl s3 sealing-key rotate",
             configured.display()
         ),
-        None => format!(
-            "back it up, copy it to each S3 gateway, and add it to clusterctl.toml:\n[s3]\nsealing_key = {:?}",
-            file.display().to_string()
+        _ => format!(
+            "if the cluster has no sealing key yet, back the file up, copy it to each S3 gateway, and add it to \
+             clusterctl.toml:\n[s3]\nsealing_key = {:?}",
+            new.display().to_string()
         ),
     };
     session.format.print(&json!({ "file": file }), || format!("created {}: {advice}", file.display()));
