@@ -77,7 +77,7 @@ impl NewFile {
     /// When the file system refuses.
     pub fn successor_of(path: &Path) -> io::Result<Self> {
         let old = path.metadata()?;
-        // Without this right, the flush of the directory would fail after the file has been replaced.
+        // Without permission to read the directory, its flush would fail after the file has been replaced.
         File::open(directory_of(path))?;
         let temporary = path.with_added_extension("cadole-new");
         match fs::remove_file(&temporary) {

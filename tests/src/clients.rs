@@ -46,13 +46,8 @@ impl Load {
     }
 
     /// Starts a client for each connection, which adds objects of these sizes to the ledger.
-    pub fn writers(
-        buckets: Vec<Bucket<Host>>,
-        ledger: Ledger,
-        sizes: &'static [u64],
-        pause: Duration,
-    ) -> Self {
-        Self::start(&buckets, ledger, Work::Writes(sizes), pause)
+    pub fn writers(buckets: &[Bucket<Host>], ledger: Ledger, sizes: &'static [u64], pause: Duration) -> Self {
+        Self::start(buckets, ledger, Work::Writes(sizes), pause)
     }
 
     fn start(buckets: &[Bucket<Host>], ledger: Ledger, work: Work, pause: Duration) -> Self {

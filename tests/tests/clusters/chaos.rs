@@ -81,7 +81,7 @@ fn tolerable(stat: &ObjectStat, dead: &BTreeSet<&str>) -> (u32, u32) {
 }
 
 async fn writers(cluster: &TestCluster, count: usize, ledger: Ledger) -> Load {
-    Load::writers(cluster.buckets(count).await, ledger, &tests::SIZES, Duration::ZERO)
+    Load::writers(&cluster.buckets(count).await, ledger, &tests::SIZES, Duration::ZERO)
 }
 
 /// Each metadata server in turn, the leader first, is killed while clients write. Writes continue with the other two

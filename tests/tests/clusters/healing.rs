@@ -15,7 +15,7 @@ const POLL: Duration = Duration::from_millis(200);
 
 /// A client that pauses after each put, so that small disks do not fill up.
 async fn writer(cluster: &TestCluster, ledger: Ledger, pause: Duration) -> Load {
-    Load::writers(cluster.buckets(1).await, ledger, &tests::SIZES, pause)
+    Load::writers(&cluster.buckets(1).await, ledger, &tests::SIZES, pause)
 }
 
 async fn fill(cluster: &TestCluster, count: usize, size: u64) -> Ledger {

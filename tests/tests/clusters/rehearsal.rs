@@ -88,7 +88,7 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     let other = cluster.client("tenant/demo").await.tenant("demo".parse().expect("a name"));
     let other = other.bucket(tests::BUCKET.parse().expect("a name"));
     let writer = Load::writers(
-        vec![other.clone()],
+        std::slice::from_ref(&other),
         rehearsal.fill(&other).await,
         &[8_000],
         Duration::from_millis(200),
