@@ -20,6 +20,7 @@ mod names;
 mod options;
 mod reclaim;
 mod space;
+mod stall;
 mod store;
 mod threads;
 mod wal;

@@ -22,7 +22,7 @@ use super::options::{self, Limits};
 use super::threads::PoolShare;
 use super::wal::WalSyncer;
 use super::worker::Worker;
-use super::{reclaim, space};
+use super::{reclaim, space, stall};
 use crate::flush::{self, Broken, GroupFlush};
 use crate::flush_times;
 
@@ -250,14 +250,22 @@ impl OpenStore {
         // The lock guards no data that a panic could have left incomplete.
         if changes.iter().any(open_end) {
             let _alone = self.order.write().unwrap_or_else(PoisonError::into_inner);
-            self.write_in_order(changes)
+            self.write_in_order(&changes)
         } else {
             let _shared = self.order.read().unwrap_or_else(PoisonError::into_inner);
-            self.write_in_order(changes)
+            self.write_in_order(&changes)
         }
     }
 
-    fn write_in_order(&self, changes: Vec<Change>) -> Result<(), StorageError> {
+    fn write_in_order(&self, changes: &[Change]) -> Result<(), StorageError> {
+        let bytes = stall::write(&self.db, &self.name, || self.batch_of(changes))?;
+        if let Some(syncer) = &self.syncer {
+            syncer.written(bytes);
+        }
+        Ok(())
+    }
+
+    fn batch_of(&self, changes: &[Change]) -> Result<WriteBatch, StorageError> {
         let mut batch = WriteBatch::default();
         for (index, change) in changes.iter().enumerate() {
             match change {
@@ -277,14 +285,7 @@ impl OpenStore {
                 }
             }
         }
-        let bytes = batch.size_in_bytes();
-        self.db
-            .write(batch)
-            .map_err(|e| errors::from(e, format!("cannot write to the store {}", self.name)))?;
-        if let Some(syncer) = &self.syncer {
-            syncer.written(bytes);
-        }
-        Ok(())
+        Ok(batch)
     }
 
     /// A key beyond all keys of a table, including those that `earlier` changes put. It is needed because RocksDB's
