@@ -32,7 +32,9 @@ impl Interrupt {
                         note(&last_words);
                         std::process::exit(1);
                     }
-                    note("clusterctl: interrupted: deleting the objects; interrupt again to leave them");
+                    note(
+                        "clusterctl: interrupted: finishing; interrupt again to exit at once and leave the objects",
+                    );
                 }
             });
         }

@@ -95,7 +95,10 @@ fn report_new(session: &Session, file: &Path) {
              to replace the key of a running cluster: clusterctl s3 sealing-key rotate",
             configured.display()
         ),
-        _ => format!(
+        Ok(_) => "back it up, and copy it to each S3 gateway of a new cluster\n\
+                  it cannot replace a lost key; to see whether the cluster has one: clusterctl s3 sealing-key status"
+            .to_owned(),
+        Err(_) => format!(
             "if the cluster has no sealing key yet, back the file up, copy it to each S3 gateway, and add it to \
              clusterctl.toml:\n[s3]\nsealing_key = {:?}",
             new.display().to_string()
