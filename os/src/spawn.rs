@@ -15,6 +15,8 @@ use crate::fatal;
 /// Linux gives a thread whose nice value is this much higher a tenth of a processor that it shares with another thread.
 #[cfg(target_os = "linux")]
 const LOW_PRIORITY_NICE: i32 = 10;
+/// A runtime that shuts down does not cancel a task that computes. The task's next timer panics with this message.
+const SHUTDOWN_PANIC: &str = "A Tokio 1.x context was found, but it is being shutdown.";
 
 /// Starts tasks on the tokio runtime of the caller.
 ///
@@ -82,7 +84,7 @@ fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     output.or_else(run).unwrap_or_else(|| unreachable!("the work runs once"))
 }
 
-/// Runs `work`, and `on_panic` if it panics.
+/// Runs `work`, and `on_panic` if it panics for another reason than the shutdown of the runtime.
 fn guarded<F: Future<Output = ()>>(
     name: &'static str,
     work: F,
@@ -94,7 +96,10 @@ fn guarded<F: Future<Output = ()>>(
         // `work` is not used after a panic.
         let polled = catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context)));
         polled.unwrap_or_else(|panic| {
-            on_panic(name, fatal::panic_message(panic.as_ref()));
+            let message = fatal::panic_message(panic.as_ref());
+            if message != SHUTDOWN_PANIC {
+                on_panic(name, message);
+            }
             Poll::Ready(())
         })
     })
@@ -139,6 +144,26 @@ mod tests {
             OsSpawn::default().compute(|| receiver.recv_timeout(std::time::Duration::from_secs(60)))
         });
         assert_eq!(computing.await.unwrap(), Ok(()));
+    }
+
+    /// A task that computes during the shutdown of its runtime ends alone, so the process keeps its exit status.
+    #[test]
+    fn a_computation_may_outlive_its_runtime() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let poll_timers = move || {
+            sender.send(()).unwrap();
+            loop {
+                let timer = std::pin::pin!(tokio::time::sleep(std::time::Duration::from_secs(60)));
+                let _ = timer.poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
+                thread::yield_now();
+            }
+        };
+        let spawn = OsSpawn::new();
+        runtime.block_on(async { drop(spawn.spawn("late", async move { spawn.compute(poll_timers) })) });
+        receiver.recv().unwrap();
+        drop(runtime);
+        assert_eq!(receiver.try_recv(), Err(std::sync::mpsc::TryRecvError::Disconnected));
     }
 
     /// The work has a lower priority, and its caller keeps its own.
