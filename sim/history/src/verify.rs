@@ -24,6 +24,18 @@ pub fn is_content_of(info: &ObjectInfo, bytes: &[u8]) -> bool {
     bytes.len() as u64 == info.size && value_of(info).is_some_and(is_of)
 }
 
+/// Whether these are all bytes of a put of the object's key that began after the object's put, and was not acknowledged.
+pub fn is_later_failed_put(ledger: &Ledger, info: &ObjectInfo, bytes: &[u8]) -> bool {
+    let Some(put) = value_of(info).and_then(|value| ledger.put_of(value)) else { return false };
+    let mut later = ledger.operations().iter().filter(|it| it.key == put.key && it.call > put.call);
+    later.any(|it| match it.op {
+        Op::Put { value, size, .. } if !matches!(it.outcome, Outcome::Acknowledged(_)) => {
+            bytes.len() as u64 == size && verify(value, size, 0, bytes).is_ok()
+        }
+        _ => false,
+    })
+}
+
 /// Checks that the metadata of an object match a put of its key. Returns the value.
 ///
 /// # Errors
@@ -164,6 +176,25 @@ mod tests {
     fn acknowledged(version: u64) -> Outcome {
         let version = Version(version);
         Outcome::Acknowledged(Receipt { version, disks: 1, nodes: 1, racks: 1, slots_missing: 0 })
+    }
+
+    /// Only a later put of the same key counts, if it was not acknowledged and the bytes are complete.
+    #[test]
+    fn later_failed_puts_are_recognised() {
+        let (mut ledger, key, other) = (Ledger::new(), key_name(1), key_name(2));
+        let earlier = put(&mut ledger, &key, Outcome::Failed);
+        let object = info(&key, put(&mut ledger, &key, acknowledged(7)), 100, 7);
+        for (value, size, is_recognised) in [
+            (put(&mut ledger, &key, Outcome::Failed), 100, true),
+            (put(&mut ledger, &key, Outcome::Failed), 99, false),
+            (put(&mut ledger, &key, acknowledged(8)), 100, false),
+            (put(&mut ledger, &other, Outcome::Failed), 100, false),
+            (earlier, 100, false),
+        ] {
+            let mut bytes = vec![0; size];
+            fill(value, 0, &mut bytes);
+            assert_eq!(is_later_failed_put(&ledger, &object, &bytes), is_recognised, "{value}");
+        }
     }
 
     /// Metadata are accepted only if they match a put under the same key, with its size and the version of its receipt.

@@ -1,7 +1,8 @@
 //! An operator makes a backup during the storm. After the audit, the metadata is lost, and operators follow docs/metadata-restore.md.
 //!
-//! Slots have moved since the backup, and disks and servers were replaced. The disks have exactly the versions that were alive at
-//! the loss, so the salvage has to bring back each larger object, and the scrub has to complete each extent that can be decoded.
+//! Slots have moved since the backup, and disks and servers were replaced. The disks have the versions that were alive at the
+//! loss, so the salvage has to bring back each larger object, and the scrub has to complete each extent that can be decoded.
+//! Only retired disks have other shards. The restored map may list these disks again, and a failed put may then come back, too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -298,7 +299,8 @@ async fn read_old(cluster: &Cluster, bucket: &Bucket<SimEnv>, info: &ObjectInfo)
     Ok(())
 }
 
-/// Whether the key has the bytes of this version. Bytes that do not belong to the returned version are a finding at once.
+/// Whether the key has the bytes of this version, or of a later put that has failed and was salvaged.
+/// Bytes that do not belong to the returned version are a finding at once.
 async fn has_content(
     cluster: &Cluster,
     bucket: &Bucket<SimEnv>,
@@ -318,6 +320,11 @@ async fn has_content(
             RESTORED,
             format!("{} has wrong bytes", info.key),
         );
+    }
+    let is_salvaged = stream.info().user_metadata.contains_key(MARK);
+    if is_salvaged && verify::is_later_failed_put(&lock(&cluster.ledger), info, &bytes) {
+        cluster.world.probe("a salvage took a failed put back");
+        return Ok(true);
     }
     Ok(verify::is_content_of(info, &bytes))
 }

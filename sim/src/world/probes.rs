@@ -16,6 +16,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("the model judged an entry of the log", "it predicted the outcome, the new state and the audit records"),
     ("a salvage rebuilt a recoded extent", "that was released after the restored backup"),
     ("a salvage took an object back", "it was put after the backup from which the metadata was restored"),
+    ("a salvage took a failed put back", "its shards had stayed on a disk that was retired after the backup"),
     ("a recoding was done", "the old profile or bucket had no old extent left"),
     ("an extent was recoded twice", "lookups followed two forwarding rows"),
     ("a recoding split an extent", "it had too many stripes"),
