@@ -146,7 +146,7 @@ mod tests {
         assert_eq!(computing.await.unwrap(), Ok(()));
     }
 
-    /// A task that computes during the shutdown of its runtime ends alone, so the process keeps its exit status.
+    /// If a task computes during the shutdown of its runtime, only that task panics. The process keeps its exit status.
     #[test]
     fn a_computation_may_outlive_its_runtime() {
         let runtime = tokio::runtime::Runtime::new().unwrap();

@@ -2,6 +2,9 @@
 //!
 //! If a flush fails for lack of space, RocksDB begins a recovery that waits for the current writer. A writer that RocksDB has stopped
 //! waits for the end of that recovery. The store would then hang for good, also after the space has returned.
+//!
+//! A write that RocksDB only slows down still waits inside RocksDB. If a stop and a failed flush both follow during that wait, the
+//! store can still hang until the process is restarted.
 
 use std::thread;
 use std::time::Duration;
@@ -14,30 +17,43 @@ use super::errors;
 
 const RETRY_AFTER: Duration = Duration::from_millis(10);
 
-/// Writes a batch as soon as the store `name` accepts writes, and returns its size. Each attempt consumes a batch from `build`.
+/// Writes a batch as soon as the store `name` accepts writes, and returns its size. RocksDB consumes a batch that it refuses, so
+/// `build` is called again after a stop.
 pub(super) fn write(
     db: &DB,
     name: &str,
     build: impl Fn() -> Result<WriteBatch, StorageError>,
 ) -> Result<usize, StorageError> {
-    let mut options = WriteOptions::default();
-    options.set_no_slowdown(true);
+    let is_accepted = |batch, may_wait: bool| {
+        let mut options = WriteOptions::default();
+        options.set_no_slowdown(!may_wait);
+        match db.write_opt(batch, &options) {
+            Ok(()) => Ok(true),
+            Err(error) if is_stall(&error) => Ok(false),
+            Err(error) => Err(errors::from(error, format!("cannot write to the store {name}"))),
+        }
+    };
+    let mut may_wait = false;
     loop {
         let batch = build()?;
         let bytes = batch.size_in_bytes();
-        match db.write_opt(batch, &options) {
-            Ok(()) => return Ok(bytes),
-            Err(error) if error.kind() == ErrorKind::Incomplete && error.as_ref().contains("Write stall") => {
-            }
-            Err(error) => return Err(errors::from(error, format!("cannot write to the store {name}"))),
+        if is_accepted(batch, may_wait)? {
+            return Ok(bytes);
         }
-        if is_only_slowed(db) {
-            // Each refused attempt counts against the reduced rate, so attempts alone might never succeed.
-            options.set_no_slowdown(false);
-        } else {
+        loop {
+            // Each refused attempt counts against a reduced rate, so attempts alone might never succeed.
+            may_wait = is_only_slowed(db);
+            // An empty batch finds the end of a stop, and also an error that keeps the stop from ending.
+            if may_wait || is_accepted(WriteBatch::default(), false)? {
+                break;
+            }
             thread::sleep(RETRY_AFTER);
         }
     }
+}
+
+fn is_stall(error: &rocksdb::Error) -> bool {
+    error.kind() == ErrorKind::Incomplete && error.as_ref().contains("Write stall")
 }
 
 fn is_only_slowed(db: &DB) -> bool {
@@ -47,6 +63,7 @@ fn is_only_slowed(db: &DB) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
     use std::fs;
     use std::os::unix::fs::symlink;
     use std::sync::mpsc;
@@ -68,12 +85,37 @@ mod tests {
         options
     }
 
+    fn row(key: u8) -> WriteBatch {
+        let mut batch = WriteBatch::default();
+        batch.put([key], vec![key; ROW_BYTES]);
+        batch
+    }
+
     fn put(db: &DB, key: u8) -> Result<usize, StorageError> {
-        write(db, "store", || {
-            let mut batch = WriteBatch::default();
-            batch.put([key], vec![key; ROW_BYTES]);
-            Ok(batch)
-        })
+        write(db, "store", || Ok(row(key)))
+    }
+
+    /// A writer does not build its batch again while a stop lasts. The empty batches leave a log that can be replayed.
+    #[test]
+    fn a_stopped_writer_builds_few_batches() {
+        let temporary = tempfile::tempdir().unwrap();
+        let db = DB::open(&lagging(), temporary.path()).unwrap();
+        let builds = Vec::from_iter((0..10).map(|key| {
+            let builds = Cell::new(0);
+            let build = || {
+                builds.set(builds.get() + 1);
+                Ok(row(key))
+            };
+            write(&db, "store", build).unwrap();
+            builds.get()
+        }));
+        assert!(matches!(builds.iter().max(), Some(2..=3)), "{builds:?}");
+
+        drop(db);
+        let db = DB::open(&lagging(), temporary.path()).unwrap();
+        for key in 0..10 {
+            assert!(db.get([key]).unwrap() == Some(vec![key; ROW_BYTES]), "{key}");
+        }
     }
 
     /// A flush finds no space while a writer waits for it. The writer gets the error, and the store works again once there is space.
