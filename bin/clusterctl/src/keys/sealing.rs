@@ -88,23 +88,29 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
 
 fn report_new(session: &Session, file: &Path) {
     let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    let new = resolved(file);
-    let advice = match session.s3().map(|s3| resolved(&s3.sealing_key)) {
-        Ok(configured) if configured != new => format!(
+    let configured = session.s3().ok().map(|s3| resolved(&s3.sealing_key));
+    let advice = advice(&resolved(file), configured.as_deref());
+    session.format.print(&json!({ "file": file }), || format!("created {}: {advice}", file.display()));
+}
+
+/// The next step with a new key file, given the file that the configuration names.
+fn advice(new: &Path, configured: Option<&Path>) -> String {
+    match configured {
+        Some(configured) if configured != new => format!(
             "this key opens nothing that {} has sealed, so use it only for a new cluster\n\
              to replace the key of a running cluster: clusterctl s3 sealing-key rotate",
             configured.display()
         ),
-        Ok(_) => "back it up, and copy it to each S3 gateway of a new cluster\n\
-                  it cannot replace a lost key; to see whether the cluster has one: clusterctl s3 sealing-key status"
+        Some(_) => "back the file up, and copy it to each S3 gateway of a new cluster\n\
+                    a new key cannot replace a lost key; to see whether the cluster already has a sealing key: \
+                    clusterctl s3 sealing-key status"
             .to_owned(),
-        Err(_) => format!(
+        None => format!(
             "if the cluster has no sealing key yet, back the file up, copy it to each S3 gateway, and add it to \
              clusterctl.toml:\n[s3]\nsealing_key = {:?}",
             new.display().to_string()
         ),
-    };
-    session.format.print(&json!({ "file": file }), || format!("created {}: {advice}", file.display()));
+    }
 }
 
 async fn status(session: &Session) -> anyhow::Result<ExitCode> {
@@ -229,4 +235,18 @@ fn merge(session: &Session, other: &Path) -> anyhow::Result<()> {
         ),
     });
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A new key is recommended for the configuration only if the configuration names no key.
+    #[test]
+    fn a_new_key_replaces_no_key() {
+        let (new, old) = (Path::new("/keys/new.key"), Path::new("/keys/old.key"));
+        assert!(advice(new, None).ends_with("[s3]\nsealing_key = \"/keys/new.key\""));
+        assert!(advice(new, Some(new)).contains("a new key cannot replace a lost key"));
+        assert!(advice(new, Some(old)).starts_with("this key opens nothing that /keys/old.key has sealed"));
+    }
 }
