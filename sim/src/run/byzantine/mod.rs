@@ -6,7 +6,7 @@
 //! 2. Objects are put under all kinds of locks. Then every clock is set off by hours.
 //! 3. The liar takes the lead, and tells [`lies`] while faults strike, more objects are put, and a server is downgraded.
 //!    After each lie, [`protected_objects`] checks the states of the honest servers, and the disks.
-//! 4. Operators stop and remove the liar, restore what it has deleted, and read every object.
+//! 4. Operators stop and remove the liar, replace the followers, restore what it has deleted, and read every object.
 
 mod lies;
 mod message_rewriter;
@@ -22,7 +22,7 @@ use env::Expect;
 use env::rpc::{Caller, Local, Target};
 use proto::limits::DAY_MS;
 use proto::wire::change_request::Change;
-use proto::{ErrorCode, Identity, Level, Role, wire};
+use proto::{ErrorCode, Identity, Level, MetaId, Role, wire};
 use simhost::{Death, SimEnv, Stream};
 
 use crate::model::message;
@@ -206,10 +206,12 @@ impl ByzantineRun {
             cluster.findings.excuse(Excuse::VotersRemoved);
             return Ok(());
         }
-        if self.rewriter.has_forked_log() || self.rewriter.has_sent_snapshot() && !self.has_majority().await {
+        let may_differ = self.rewriter.has_forked_log() || self.rewriter.has_sent_snapshot();
+        if may_differ && !self.has_majority().await {
             self.recover_from_one_server().await?;
         }
-        self.persist(async || self.remove_liar().await).await?;
+        self.persist(async || self.remove(self.liar.id).await).await?;
+        self.replace_followers().await?;
         self.persist(async || self.restore().await).await?;
         self.check();
         let node = Target { address: cluster.nodes()[0].address(), expect: Expect::Role(Role::Node) };
@@ -229,7 +231,7 @@ impl ByzantineRun {
         self.cluster.persist(90 * SECOND, SECOND, change).await.is_ok()
     }
 
-    /// The liar has given the honest servers different states. Operators go on from the newest one.
+    /// The honest servers refuse each other's states. Operators go on from the newest one.
     async fn recover_from_one_server(&self) -> Outcome {
         let newest = self.honest_states().into_iter().max_by_key(oracle::Metadata::last_version);
         let newest = newest.ok_or("no honest server has a state")?.rows.meta.clone();
@@ -239,13 +241,39 @@ impl ByzantineRun {
         Ok(())
     }
 
-    async fn remove_liar(&self) -> Outcome {
-        let admin = self.cluster.admin().await?;
-        let request =
-            admin.request_change(Change::RemoveMember(wire::RemoveMember { id: self.liar.id.0 })).await?;
+    /// The liar may have left the honest servers with different states. Each new server copies the state of the leader.
+    async fn replace_followers(&self) -> Outcome {
+        let leader = self.persist(async || Ok(self.cluster.leader().ok_or("no server leads")?)).await?;
+        for old in self.honest().into_iter().filter(|meta| meta.id != leader.id) {
+            let new = self.cluster.add_meta();
+            let behind_ms = leader.process.host().wall_ms().checked_signed_diff(new.process.host().wall_ms());
+            new.process.host().jump_wall(behind_ms.unwrap_or_default());
+            new.process.install(Level::NEWEST);
+            new.process.kill(Death::Process, Duration::ZERO);
+            self.persist(async || self.add(&new).await).await?;
+            self.persist(async || self.remove(old.id).await).await?;
+            old.process.want(false);
+            old.process.host().kill(Death::Power);
+            old.process.host().kvs().wipe();
+        }
+        Ok(())
+    }
+
+    async fn add(&self, meta: &MetaHost) -> Outcome {
+        self.approve(Change::AddMember(wire::AddMember { id: meta.id.0, address: meta.address() })).await?;
+        Ok(self.cluster.admin().await?.add_member(meta.id, meta.address()).await?)
+    }
+
+    async fn remove(&self, id: MetaId) -> Outcome {
+        self.approve(Change::RemoveMember(wire::RemoveMember { id: id.0 })).await?;
+        Ok(self.cluster.admin().await?.remove_member(id).await?)
+    }
+
+    async fn approve(&self, change: Change) -> Outcome {
+        let request = self.cluster.admin().await?.request_change(change).await?;
         self.require(request.is_done() != self.needs_two_persons, "the rule of two persons has changed");
         self.connect("operator/bob".parse()?).await?.admin().sign_change(request.request).await?;
-        Ok(admin.remove_member(self.liar.id).await?)
+        Ok(())
     }
 
     /// Undeletes all objects, and reads them.
