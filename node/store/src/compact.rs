@@ -12,7 +12,8 @@
 //! and their reads and writes are as urgent as a client's.
 //!
 //! Damaged shards are reported, so that they are repaired. Their readable bytes are copied all the same. The index
-//! forgets a shard that cannot be read.
+//! forgets a shard that cannot be read. A damaged page can hide later records from the scan, so the shards that the
+//! scan has missed are then read at their places in the index.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -52,8 +53,8 @@ const DEAD_PARTS_MIN: u64 = 1;
 const PARTS: u64 = 16;
 /// Bytes of the record of the largest shard.
 const RECORD_BYTES_MAX: u64 = PAGE + SHARD_BYTES_MAX as u64;
-/// The most shards that are removed from the index at once.
-const FORGET_BATCH: usize = 1024;
+/// The most missed shards that are taken from the index at once.
+const MISSED_MAX: usize = 1024;
 
 /// The records that one step found in the segment.
 #[derive(Default)]
@@ -222,7 +223,12 @@ impl<D: Disk, K: Kv> Writer<D, K> {
             && (records.bytes < bytes || self.requests.is_empty())
         {
             victim.scan.set_priority(self.urgency(priority));
-            self.inner.look(&mut victim, &mut records).await?;
+            if let Some(name) = victim.missed.pop() {
+                self.inner.look_at_missed(&mut victim, name, &mut records).await?;
+                records.is_end = victim.missed.is_empty();
+            } else {
+                self.inner.look(&mut victim, &mut records).await?;
+            }
         }
         let (lost, is_end) = (std::mem::take(&mut records.lost), records.is_end);
         let priority = self.urgency(priority);
@@ -239,7 +245,11 @@ impl<D: Disk, K: Kv> Writer<D, K> {
             answer.await.map_err(|_| StoreError::closed())??;
         }
         self.inner.forget(lost)?;
-        if !is_end {
+        if is_end {
+            let missed = self.inner.index.shards_in(victim.segment, MISSED_MAX);
+            victim.missed = missed.map_err(|error| self.inner.index_failed(&error))?;
+        }
+        if !is_end || !victim.missed.is_empty() {
             self.victim = Some(victim);
             return Ok(Step::Moved);
         }
@@ -257,7 +267,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         let file = self.file(segment).await.map_err(|error| StoreError::failed(&error))?;
         let scan =
             Scan::new(file, self.identity, (segment, incarnation), self.segment_bytes, Priority::Repair);
-        Ok(Victim { segment, incarnation, scan, offset: PAGE, follows_large: false })
+        Ok(Victim { segment, incarnation, scan, offset: PAGE, follows_large: false, missed: Vec::new() })
     }
 
     /// Adds the parts of the next record that have to be copied.
@@ -290,6 +300,33 @@ impl<D: Disk, K: Kv> Inner<D, K> {
             }
             Body::Seal { .. } => records.is_end = true,
         }
+        Ok(())
+    }
+
+    /// Adds a shard that the scan has not found. The shard is lost if the header of its record is damaged.
+    async fn look_at_missed(
+        &self,
+        victim: &mut Victim<D::File>,
+        name: ShardName,
+        records: &mut StepRecords,
+    ) -> Result<(), StoreError> {
+        let Some(at) = self.locate(name)?.filter(|at| at.segment == victim.segment) else { return Ok(()) };
+        records.bytes = records.bytes.saturating_add(PASSED_BYTES_MAX);
+        match victim.scan.record_at(at.offset).await? {
+            PageContent::Record(record) => {
+                let is_it =
+                    |(meta, of): &(&ShardMeta, Location)| meta.name == name && of.sequence == at.sequence;
+                let shard = Location::all_in(&record).find(is_it);
+                if let Some(shard) = shard {
+                    return self.look_at_shard(victim, &record, shard, records).await;
+                }
+            }
+            PageContent::Newer(problem) => return Err(newer(victim.segment, &problem)),
+            PageContent::Nothing => {}
+        }
+        warn!(disk = %self.identity.disk, segment = %victim.segment, shard = %name, "damaged shards are not copied");
+        self.note_damaged([name]);
+        records.lost.push(name);
         Ok(())
     }
 
@@ -341,17 +378,6 @@ impl<D: Disk, K: Kv> Inner<D, K> {
     /// Frees the segment, which is durable when this returns.
     async fn free(&self, victim: Victim<D::File>) -> Result<(), StoreError> {
         let Victim { segment, incarnation, .. } = victim;
-        // Rows are left for records that were not found because their header is damaged.
-        loop {
-            let lost = self.index.shards_in(segment, FORGET_BATCH);
-            let lost = lost.map_err(|error| self.index_failed(&error))?;
-            if lost.is_empty() {
-                break;
-            }
-            warn!(disk = %self.identity.disk, %segment, shards = lost.len(), "damaged shards are not copied");
-            self.note_damaged(lost.iter().copied());
-            self.forget(lost)?;
-        }
         self.index.flush().await.map_err(|error| self.index_failed(&error))?;
         let freed = async {
             let file = self.file(segment).await.map_err(|error| StoreError::failed(&error))?;

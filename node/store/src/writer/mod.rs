@@ -15,6 +15,7 @@ use env::{AlignedBuf, Disk, DiskFile, Kv, Priority, StorageError, StorageErrorKi
 use futures_util::StreamExt;
 use futures_util::future::{join, join3, poll_immediate};
 use futures_util::stream::FuturesOrdered;
+use proto::ShardName;
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
@@ -56,6 +57,8 @@ pub(super) struct Victim<F> {
     pub(super) offset: u64,
     /// Whether the record before this offset is large.
     pub(super) follows_large: bool,
+    /// Shards that the index still had in the segment at the end of the scan.
+    pub(super) missed: Vec<ShardName>,
 }
 
 /// A request to the writer.
