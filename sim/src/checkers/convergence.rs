@@ -23,6 +23,9 @@ const LOOK: Duration = Duration::from_secs(2);
 /// After this time, a cluster that has lost more than the promises cover may stay incomplete.
 const BEYOND_LIMIT: Duration = Duration::from_secs(180);
 
+/// A cluster is not at rest while a version expires within this time. The short rules of the loads wait up to 10 s.
+const EXPIRES_SOON: Duration = Duration::from_secs(15);
+
 /// Waits until there is no problem, at most twice the time limit. During the first wait, the machine that was lost last may
 /// only be suspect. The cluster must complete all operations nevertheless. Later its slots move, too.
 pub async fn healing(cluster: &Arc<Cluster>, limit: Duration) {
@@ -141,7 +144,18 @@ fn state_amiss(cluster: &Cluster, latest: &oracle::Metadata, worst: Health) -> R
             group.id
         ));
     }
+    if worst == Health::Up {
+        expiry_amiss(latest)?;
+    }
     garbage_amiss(latest)
+}
+
+/// Expiry has nothing left to delete. Otherwise the leader's next search would change the cluster under a later checker.
+fn expiry_amiss(latest: &oracle::Metadata) -> Result<(), String> {
+    let soon = latest.machine.retention_time().after(EXPIRES_SOON);
+    let expired = oracle::expired(&latest.rows.kv, soon).map_err(|error| error.to_string())?;
+    let due = expired.iter().find(|expire| latest.machine.may_expire(expire));
+    due.map_or(Ok(()), |expire| Err(format!("expiry has not deleted {expire:?}")))
 }
 
 /// Every responsive disk has dropped the shards that it was asked to drop.

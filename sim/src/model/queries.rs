@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::time::Duration;
 
 use env::{KeyRange, KvRead, Order};
 use meta::state::db::tables as t;
-use meta::state::objects::expiry::Search;
 use meta::state::objects::{get, uploads, versions};
 use meta::state::protect::purge::{NextPurge, plan_purge};
 use meta::state::protect::undelete::find_deleted;
@@ -17,6 +15,7 @@ use proto::wire::{self, BucketRow, Quantity};
 
 use super::state::Version;
 use super::{Checked, DAY_MS, Draw, Replica, Target, made_ms, same};
+use crate::world::oracle;
 
 impl Replica {
     /// Asks some random queries.
@@ -202,18 +201,7 @@ impl Replica {
 
     /// The commands of the leader's search, which has to find every version that has expired.
     pub(crate) fn search_expired(&self) -> Checked<Vec<wire::Expire>> {
-        let (mut search, mut found) = (Search::default(), Vec::new());
-        loop {
-            found.extend(search.next(
-                &self.rows,
-                self.machine.retention_time(),
-                Default::default(),
-                Duration::ZERO,
-            )?);
-            if !search.is_under_way() {
-                break;
-            }
-        }
+        let found = oracle::expired(&self.rows, self.machine.retention_time())?;
         for (name, version) in &self.state.versions {
             let mut named = found.iter().filter(|it| it.bucket == name.0).flat_map(|it| &it.versions);
             let is_due = self.state.expiry_ms(name, version) <= self.state.retention_ms();

@@ -7,17 +7,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use env::{AlignedBuf, Disk, DiskFile, FileName, Kv, KvRead, Order, Priority, Read};
+use env::{AlignedBuf, Disk, DiskFile, FileName, Kv, KvRead, Monotonic, Order, Priority, Read, StorageError};
 use meta::raft::{encoding, inspect};
 use meta::state::db::tables;
+use meta::state::objects::expiry::Search;
 use meta::state::{MetaState, Pending};
 use placement::{AdminState, Group, SlotState};
 use proto::limits::GRANT_MS;
 use proto::prost::Message;
 use proto::wire::entry::Payload;
-use proto::{DiskId, DiskUuid, ExtentId, GroupId, NodeId, ShardName, SlotIndex, StripeIndex, wire};
+use proto::{
+    DiskId, DiskUuid, ExtentId, GroupId, NodeId, ShardName, SlotIndex, StripeIndex, Timestamp, wire,
+};
 use simhost::DiskDevice;
 use simhost::disk::ForensicDisk;
 use simhost::kv::{ForensicKv, ScratchKv};
@@ -105,6 +109,17 @@ pub(crate) fn commands(raft: &impl KvRead, first: u64, limit: usize) -> Vec<wire
         _ => None,
     };
     entries.iter().filter_map(command).flat_map(wire::Command::into_commands).collect()
+}
+
+/// The commands of a whole search for the versions and uploads that have expired at `time`.
+pub(crate) fn expired(rows: &dyn KvRead, time: Timestamp) -> Result<Vec<wire::Expire>, StorageError> {
+    let (mut search, mut found) = (Search::default(), Vec::new());
+    loop {
+        found.extend(search.next(rows, time, Monotonic::default(), Duration::ZERO)?);
+        if !search.is_under_way() {
+            return Ok(found);
+        }
+    }
 }
 
 /// Returns true if the log of a server contains later entries than the last applied entry of `latest`.
