@@ -2,7 +2,7 @@
 //!
 //! * [`plan`]: the parameters of a seed. [`fault_class`]: the features and the classes of faults that it may enable.
 //! * [`cluster`], [`process`], `versions`: machines and daemons.
-//! * [`oracle`]: the actual state of metadata and disks.
+//! * [`oracle`], `log_pages`: the actual state of metadata and disks.
 //! * [`traffic`]: the records of the messages on the network.
 //! * [`fault_state`], `active_fault`, `reach`, [`late_state`], [`unrepaired_damage`]: the effects of the faults so far.
 //! * [`verdict`], `excuse`, [`probes`], [`logs`]: findings, gaps in the checks, rare situations and log messages.
@@ -14,6 +14,7 @@ pub mod fault_class;
 pub mod fault_state;
 pub mod focus;
 pub mod late_state;
+pub(crate) mod log_pages;
 pub mod logs;
 pub mod oracle;
 pub mod plan;

@@ -9,19 +9,17 @@ mod served;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::Bytes;
-use codec::Crc32c;
 use env::{Batch, FileName, KeyRange, Kv, KvRead, Order};
 use proto::ShardName;
 use simhost::disk::{Damage, DiskDevice};
 use simhost::kv::ScratchKv;
 use simhost::{Host, Stream};
-use store::LogDamage;
-use store::offline::{Inventory, OfflineError, inventory, open, open_with};
+use store::offline::{Inventory, OfflineError, inventory, open_with};
 use store::superblock;
 
 use crate::world::cluster::{Cluster, index_of};
 use crate::world::excuse::Excuse;
+use crate::world::log_pages::{PAGE, confirmed_to, is_torn_end, log_damage, seal, sealed_page, sequence_at};
 use crate::world::logs::quietly;
 use crate::world::oracle::{self, Disks, Surveyed};
 use crate::world::traffic::changed;
@@ -32,12 +30,6 @@ pub use served::serve_corrupt_disks;
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = WRECKS;
 
-/// Bytes of a page, the unit of the log.
-const PAGE: usize = 4096;
-/// The offset of a page's checksum, if it has one, and the offset of its fields.
-const CHECKSUM: std::ops::Range<usize> = 12..16;
-/// The place of a sequence, in the page of a record and in the header of a segment.
-const SEQUENCE: std::ops::Range<usize> = 80..88;
 /// The time limit for the confirmation of an idle log.
 const CONFIRMED_WITHIN_S: u32 = 60;
 /// The bytes of a page that contain fields.
@@ -126,14 +118,8 @@ fn lose(
     if lost.is_empty() {
         return Ok(before_whole.len() > after_whole.len());
     }
-    // The last batches look like a torn write until the node has confirmed them, two heartbeats later.
-    let confirmed = confirmed_to(copy, &struck);
-    let is_recent = |name: &&ShardName| {
-        before.shards.iter().any(|shard| {
-            shard.name == **name && sequence_at(copy, &shard.place.file, shard.place.offset) > confirmed
-        })
-    };
-    if lost.iter().all(is_recent) && log_damage(copy)?.iter().any(|damage| damage.is_torn_end) {
+    let places = before.shards.iter().filter(|shard| lost.contains(&&shard.name)).map(|shard| &shard.place);
+    if is_torn_end(copy, &struck, places)? {
         cluster.findings.excuse(Excuse::TornEnd);
         return Ok(true);
     }
@@ -155,28 +141,6 @@ fn refused_to_open(cluster: &Cluster, copy: &DiskDevice) -> Result<(), String> {
     }
     cluster.findings.excuse(Excuse::NoSuperblock);
     Ok(())
-}
-
-/// A page with a valid checksum.
-fn sealed_page(device: &DiskDevice, file: &FileName, offset: u64) -> Option<Bytes> {
-    let page = oracle::read(&device.forensic(), file, offset..offset + PAGE as u64)?;
-    let mut sealed = page.to_vec();
-    seal(&mut sealed);
-    (sealed == page).then_some(page)
-}
-
-/// The sequence of a record, or the last durable sequence in the header of a segment. 0 if the page is damaged.
-fn sequence_at(device: &DiskDevice, file: &FileName, offset: u64) -> u64 {
-    sealed_page(device, file, offset)
-        .and_then(|page| page[SEQUENCE].try_into().ok())
-        .map_or(0, u64::from_le_bytes)
-}
-
-/// The last record that the header of a segment confirms as durable.
-fn confirmed_to(device: &DiskDevice, struck: &[(FileName, u64)]) -> u64 {
-    let headers = device.files().into_iter().map(|(file, _)| (file, 0));
-    let intact = headers.filter(|header| header.0.as_str().starts_with("seg-") && !struck.contains(header));
-    intact.map(|(file, _)| sequence_at(device, &file, 0)).max().unwrap_or_default()
 }
 
 /// The node of an idle disk confirms the end of its log. From then on, damage there costs no other shard.
@@ -241,12 +205,6 @@ fn examine(copy: &DiskDevice, index: Option<ScratchKv>) -> Result<(), String> {
     examined.map(drop).ok_or_else(|| "opening it with its index does not end".to_owned())
 }
 
-/// The log report for operators, without the index; empty if the disk cannot be opened.
-fn log_damage(copy: &DiskDevice) -> Result<Vec<LogDamage>, String> {
-    let damage = quietly(async { open(copy.forensic()).await.ok()?.log_damage(|| {}).await.ok() });
-    damage.map(Option::unwrap_or_default).ok_or_else(|| "checking its log does not end".to_owned())
-}
-
 /// Damages the disk as hardware does, and returns the damaged places.
 fn strike(copy: &DiskDevice, disk: &Surveyed, draws: &Stream) -> Vec<(FileName, u64)> {
     let mut struck = Vec::new();
@@ -282,16 +240,6 @@ fn target(copy: &DiskDevice, disk: &Surveyed, draws: &Stream) -> Option<(FileNam
         _ => draws.pick(&records).copied().unwrap_or_default(),
     };
     Some((file, page))
-}
-
-/// Gives a page the checksum of its bytes.
-fn seal(page: &mut [u8]) {
-    let Some(place) = page.get_mut(CHECKSUM) else { return };
-    place.fill(0);
-    let mut crc = Crc32c::new();
-    crc.update(page);
-    let crc = crc.finish().to_le_bytes();
-    page.iter_mut().skip(CHECKSUM.start).zip(crc).for_each(|(byte, new)| *byte = new);
 }
 
 /// Removes, truncates, extends or changes rows.

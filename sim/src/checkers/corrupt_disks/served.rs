@@ -21,6 +21,7 @@ use store::{INDEX_TABLES, NewShard, ShardRead, ShardStore, StoreError, open_inde
 use super::{NAME, garble, strike};
 use crate::world::cluster::{Cluster, index_of};
 use crate::world::excuse::Excuse;
+use crate::world::log_pages::{PAGE, log_damage};
 use crate::world::logs::quietly;
 use crate::world::oracle::{self, Surveyed};
 use crate::world::process::lock;
@@ -119,7 +120,7 @@ async fn serve(cluster: &Cluster, host: &Host, draws: &Stream) -> Result<(), Str
         work(&store, &mut ledger, draws).await.map_err(|text| format!("{told}: {text}"))?;
         tear(host, &store, &mut ledger, draws).await;
         if !ledger.unanswered.is_empty()
-            && super::log_damage(&copy)?.iter().any(|it| it.is_torn_end && it.problem.contains(", shard"))
+            && log_damage(&copy)?.iter().any(|it| it.is_torn_end && it.problem.contains(", shard"))
         {
             cluster.world.probe("a pack was torn");
         }
@@ -144,7 +145,7 @@ fn maim(disk: &SimDisk, draws: &Stream) {
         return disk.lose(name);
     }
     let mut content = disk.content(name);
-    content.truncate(draws.index(16) * super::PAGE);
+    content.truncate(draws.index(16) * PAGE);
     disk.plant(name, content);
 }
 

@@ -11,12 +11,13 @@ use proto::{DiskUuid, ShardName};
 use simhost::disk::{Damage, ForensicDisk};
 use simhost::kv::ScratchKv;
 use simhost::{DiskDevice, Host};
-use store::offline::{OfflineReader, RecordPlace, open, open_with};
+use store::offline::{OfflineReader, RecordPlace, open, open_with, places};
 use store::{INDEX_TABLES, Presence};
 
 use super::View;
 use crate::world::cluster::{Cluster, index_of};
 use crate::world::excuse::Excuse;
+use crate::world::log_pages::is_torn_end;
 use crate::world::logs::quietly;
 use crate::world::process::lock;
 use crate::world::verdict::{Kind, WRECKS};
@@ -29,6 +30,8 @@ const HEADER_BYTES: u64 = 4096;
 struct Harm {
     /// Shards that are destroyed immediately.
     now: BTreeSet<ShardName>,
+    /// The shards of `now` that follow the damage at the unconfirmed end of the log, and that the index has forgotten in a power loss.
+    torn: BTreeSet<ShardName>,
     /// Shards that may be lost later.
     later: BTreeSet<ShardName>,
     /// True if dropped shards may reappear later.
@@ -67,9 +70,7 @@ impl View {
         let Some(harm) = weighed.flatten() else { return Ok(false) };
         // The store's answer counts only within the cost that the place of the damage explains.
         let is_explained = |name: &ShardName| {
-            whole
-                .get(name)
-                .is_some_and(|at| is_hit(at, file, damage) || at.file == *file && hits_header(file, damage))
+            harm.torn.contains(name) || whole.get(name).is_some_and(|at| is_struck(at, file, damage))
         };
         if let Some(name) =
             harm.now.iter().find(|name| !is_explained(name) && !self.endangered.contains(&(disk, **name)))
@@ -84,6 +85,9 @@ impl View {
         tell();
         if !device.damage(file, damage.clone()) {
             return Ok(false);
+        }
+        if !harm.torn.is_empty() {
+            cluster.findings.excuse(Excuse::TornEnd);
         }
         let mut unrepaired = lock(&cluster.damage);
         unrepaired.damaged.extend(harm.now.iter().map(|shard| (disk, *shard)));
@@ -125,20 +129,48 @@ async fn weigh(
         let before = found(device.durable(), Some(durable.scratch())).await;
         harm.compare(&before, &found(copy.durable(), Some(durable.scratch())).await);
     }
-    let index = kvs.forensic(&index).map_or_else(|| ScratchKv::new(INDEX_TABLES), |index| index.scratch());
-    let still = match open_with(copy.forensic(), index).await {
+    let present = || kvs.forensic(&index).map_or_else(|| ScratchKv::new(INDEX_TABLES), |it| it.scratch());
+    let still = match open_with(copy.forensic(), present()).await {
         Ok(store) => still_whole(&store, whole, file, damage).await,
         // No fault destroys the last superblock.
         Err(_) if !file.as_str().starts_with("seg-") => return None,
         Err(_) => BTreeSet::new(),
     };
     harm.now = whole.keys().filter(|name| !still.contains(*name)).copied().collect();
+    harm.torn = torn_off(&copy, &present(), whole, &harm.now, (file, damage));
     harm.later.retain(|name| whole.contains_key(name));
     if is_stale {
+        harm.torn.clear();
         let now = std::mem::take(&mut harm.now);
         harm.later.extend(now);
     }
     Some(harm)
+}
+
+/// The `lost` shards that the damage does not strike, and that are lost since the damaged log seems to end in a torn write.
+fn torn_off(
+    copy: &DiskDevice,
+    index: &ScratchKv,
+    whole: &RecordPlaces,
+    lost: &BTreeSet<ShardName>,
+    (file, damage): (&FileName, &Damage),
+) -> BTreeSet<ShardName> {
+    let is_forgotten = |name: &ShardName| {
+        places(index, name.group, name.extent).is_ok_and(|known| known.iter().all(|(it, _)| it != name))
+    };
+    let header = Vec::from_iter(hits_header(file, damage).then(|| (file.clone(), 0)));
+    let is_torn_off = |name: &&ShardName| {
+        let place = &whole[*name];
+        !is_struck(place, file, damage)
+            && is_forgotten(name)
+            && is_torn_end(copy, &header, [place].into_iter()) == Ok(true)
+    };
+    lost.iter().filter(is_torn_off).copied().collect()
+}
+
+/// Returns true if the damage hits this record, or the header of its segment.
+fn is_struck(at: &RecordPlace, file: &FileName, damage: &Damage) -> bool {
+    is_hit(at, file, damage) || at.file == *file && hits_header(file, damage)
 }
 
 /// Returns true if the damage hits the first page of a segment.

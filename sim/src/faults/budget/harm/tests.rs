@@ -3,24 +3,24 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use simhost::{World, WorldOptions};
+use simhost::{Death, World, WorldOptions};
 
 use super::*;
 use crate::world::testing::{PATH, Store, name, shard, store};
 
 const PAGE: u64 = 4096;
 
+fn places_in(store: &Store) -> RecordPlaces {
+    (0..9).filter_map(|stripe| Some((name(stripe), store.place(name(stripe)).unwrap()?))).collect()
+}
+
 /// The effect of damage that begins `pages` after the start of a shard's record.
-async fn weighed(host: &Host, store: &Store, stripe: u32, pages: u64, stale: bool) -> Harm {
+async fn weighed(host: &Host, whole: &RecordPlaces, stripe: u32, pages: u64, stale: bool) -> Harm {
     let device = host.disk(PATH).unwrap();
-    let mut whole = RecordPlaces::new();
-    for stripe in 0..9 {
-        whole.extend(store.place(name(stripe)).unwrap().map(|place| (name(stripe), place)));
-    }
     let RecordPlace { file, offset, .. } = whole[&name(stripe)].clone();
     let (offset, bytes) = (offset + pages * PAGE, PAGE);
     let damage = if stale { Damage::StaleOnce { offset, bytes } } else { Damage::Zero { offset, bytes } };
-    weigh(host, &device, &whole, (&file, &damage)).await.unwrap()
+    weigh(host, &device, whole, (&file, &damage)).await.unwrap()
 }
 
 fn names(stripes: &[u32]) -> BTreeSet<ShardName> {
@@ -28,7 +28,8 @@ fn names(stripes: &[u32]) -> BTreeSet<ShardName> {
 }
 
 /// Damage in the middle of the log destroys only the record that it hits. In the last batch of records, it endangers
-/// all later ones, too. A damaged deletion may restore the deleted shard. A stale read only endangers shards.
+/// all later ones, too, and destroys them if the index has forgotten them. A damaged deletion may restore the deleted shard.
+/// A stale read only endangers shards.
 #[test]
 fn what_damage_costs() {
     let world = World::new(WorldOptions::new(1));
@@ -41,18 +42,27 @@ fn what_damage_costs() {
         store.delete(name(1)).await.unwrap();
         store.put(shard(2), Priority::Client).await.unwrap();
         join_all((3..6).map(|stripe| store.put(shard(stripe), Priority::Client))).await;
+        let whole = places_in(&store);
 
-        let middle = weighed(&host, &store, 0, 0, false).await;
+        let middle = weighed(&host, &whole, 0, 0, false).await;
         assert_eq!((middle.now, middle.later, middle.forgets), (names(&[0]), names(&[0]), false));
-        let payload = weighed(&host, &store, 0, 1, false).await;
+        let payload = weighed(&host, &whole, 0, 1, false).await;
         assert_eq!((payload.now, payload.later, payload.forgets), (names(&[0]), names(&[]), false));
         // Shard 1 follows shard 0, and the deletion of shard 1 follows next.
-        let deletion = weighed(&host, &store, 0, 4, false).await;
+        let deletion = weighed(&host, &whole, 0, 4, false).await;
         assert_eq!((deletion.now, deletion.later, deletion.forgets), (names(&[]), names(&[]), true));
-        let end = weighed(&host, &store, 3, 1, false).await;
+        let end = weighed(&host, &whole, 3, 1, false).await;
         assert_eq!((end.now, end.later), (names(&[3]), names(&[3, 4, 5])));
-        let stale = weighed(&host, &store, 3, 1, true).await;
+        assert_eq!(end.torn, names(&[]));
+        let stale = weighed(&host, &whole, 3, 1, true).await;
         assert_eq!((stale.now, stale.later), (names(&[]), names(&[3, 4, 5])));
+
+        host.kill(Death::Power);
+        assert!(host.kvs().remove_at_rest(&index_of(PATH)));
+        let end = weighed(&host, &whole, 3, 1, false).await;
+        assert_eq!((end.now, end.torn), (names(&[3, 4, 5]), names(&[4, 5])));
+        let middle = weighed(&host, &whole, 0, 0, false).await;
+        assert_eq!((middle.now, middle.torn), (names(&[0]), names(&[])));
     };
     world.run(Duration::from_secs(100), test).unwrap();
 }
