@@ -255,7 +255,7 @@ impl<E: Env> Leader<E> {
                 }
             }
             _ => {
-                known.leader = Some(address.to_owned());
+                known.confirm(address);
                 known.learn_time(reply.cluster_time_ms, now);
             }
         }
@@ -328,16 +328,20 @@ impl ServiceView {
     }
 
     /// The server at `address` currently does not help. Several callers may notice that at once. Together they
-    /// move on by one server.
+    /// move on by one server. A hint that led nowhere does not move the turn, so no server is skipped for ever.
     fn leave(&mut self, address: &str) {
         if self.leader.as_deref() == Some(address) {
             self.leader = None;
         }
-        if self.leader.is_none()
-            && let Some(at) = self.metas.iter().position(|meta| meta == address)
-        {
-            self.turn = (at + 1) % self.metas.len();
+        if self.leader.is_none() && self.choose().as_deref() == Some(address) {
+            self.turn = (self.turn + 1) % self.metas.len();
         }
+    }
+
+    /// The server at `address` has answered as the leader. If it fails, the server after it is asked next.
+    fn confirm(&mut self, address: &str) {
+        self.leader = Some(address.to_owned());
+        self.turn = self.metas.iter().position(|meta| meta == address).unwrap_or(self.turn);
     }
 
     /// The server at `address` names `leader` as the leader.
@@ -549,6 +553,19 @@ mod tests {
         assert_eq!(known.choose().as_deref(), Some("b:1"));
         known.follow("b:1", "b:1".into());
         assert_eq!(known.choose().as_deref(), Some("c:1"));
+    }
+
+    /// After a wrong hint, the turns go on where they were. After a real leader, they go on behind that leader.
+    #[test]
+    fn hints_skip_no_server() {
+        let mut known = known();
+        known.leave("a:1");
+        known.follow("b:1", "a:1".into());
+        known.leave("a:1");
+        assert_eq!(known.choose().as_deref(), Some("c:1"));
+        known.confirm("a:1");
+        known.leave("a:1");
+        assert_eq!(known.choose().as_deref(), Some("b:1"));
     }
 
     /// The servers of a list come before the configured ones, and the list names the leader. An empty list

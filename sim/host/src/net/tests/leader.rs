@@ -15,6 +15,8 @@ use crate::world::lock;
 #[derive(Default)]
 struct Agreed {
     leader: u64,
+    /// A server that has lost touch with the others, and knows no leader.
+    cut_off: Option<u64>,
     /// The time that a leader needs for a change.
     takes: Duration,
     /// Number of change requests that each server received.
@@ -36,7 +38,10 @@ impl Handler<SimEnv> for Meta {
     }
 
     async fn handle(&self, incoming: Incoming<SimEnv>) -> Result<Answer, Failure> {
-        let leader_id = lock(&self.agreed).leader;
+        let leader_id = match &*lock(&self.agreed) {
+            agreed if agreed.cut_off == Some(self.id) => 0,
+            agreed => agreed.leader,
+        };
         if let Call::ClusterInfo(_) = incoming.call {
             let members = (1..).zip(&*self.addresses);
             let member =
@@ -55,6 +60,9 @@ impl Handler<SimEnv> for Meta {
             *agreed.asked.entry(self.id).or_default() += 1;
             agreed.takes
         };
+        if leader_id == 0 {
+            return Err(Failure::new(ErrorCode::NotLeader, "no leader is known"));
+        }
         if self.id != leader_id {
             let address = usize::try_from(leader_id).ok().and_then(|id| self.addresses.get(id - 1)).cloned();
             let hint = Detail::Leader { id: proto::MetaId(leader_id), address: address.unwrap() };
@@ -172,6 +180,21 @@ fn dead_servers_are_passed_over() {
             let (result, took) = service.scene.timed(client.call(delete(), SECONDS)).await;
             assert!(result.is_ok(), "{result:?}");
             assert!(took.as_millis() < 1000, "{took:?}");
+        });
+    }
+}
+
+/// A server without a leader answers first whenever the client searches for a way past a dead server. The leader is found nevertheless.
+#[test]
+fn a_server_without_a_leader_does_not_trap_clients() {
+    for seed in 0..20 {
+        let service = Service3::new(seed);
+        let client = service.client();
+        *lock(&service.agreed) = Agreed { leader: 3, cut_off: Some(1), ..Agreed::default() };
+        service.scene.run(async {
+            service.hosts[1].kill(Death::Power);
+            let (result, took) = service.scene.timed(client.call(delete(), SECONDS)).await;
+            assert!(result.is_ok() && took.as_millis() < 1000, "{result:?}, {took:?}");
         });
     }
 }
