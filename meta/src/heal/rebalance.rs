@@ -25,7 +25,7 @@ const IDLE_MAX: Duration = Duration::from_mins(10);
 const PER_DISK: PerDisk = PerDisk { slots: 4, small_slots: 64, small_bytes: 1 << 30 };
 /// A plan whose moves cannot begin for this long is made again.
 const REPLAN_AFTER: Duration = Duration::from_secs(10);
-/// The task ends when it has completed this many plans, since clients may go on changing the balance.
+/// The task makes no further plan after this many were completed or in vain, since clients may go on changing the balance.
 const PLANS_MAX: u32 = 3;
 
 /// The rebalance of a leader.
@@ -33,6 +33,8 @@ const PLANS_MAX: u32 = 3;
 pub(super) struct Rebalancer {
     task: u32,
     schedule: Schedule,
+    /// The number of moves with which the schedule began.
+    moves_planned: usize,
     /// The disks that were usable for the plan.
     usable: Vec<DiskId>,
     stuck: Option<Stuck>,
@@ -91,16 +93,19 @@ impl Rebalancer {
         let usable = state.map().disks().values().filter(|disk| state.map().is_usable(disk));
         let usable = Vec::from_iter(usable.map(|disk| disk.id));
         let is_old = conditions.at.since(self.active_at) >= REPLAN_AFTER;
-        let is_spent = if self.schedule.0.is_empty() {
-            self.plans_done < PLANS_MAX && (is_old || state.slots_rebuilding() == 0)
-        } else {
-            is_old
-        };
+        let left = self.schedule.0.len();
+        let is_spent = self.plans_done < PLANS_MAX && (is_old || left == 0 && state.slots_rebuilding() == 0);
         if (usable != self.usable || is_idle && is_spent)
             && usable.iter().all(|disk| !conditions.unheard.contains(disk))
         {
             let plan = round.layout().clone().rebalance();
+            // If a plan stands still halfway, the next plan may only take its moves back.
+            let was_in_vain = usable == self.usable
+                && (1..self.moves_planned).contains(&left)
+                && plan.moves.len() >= self.moves_planned;
             *self = Self {
+                plans_done: self.plans_done + u32::from(was_in_vain),
+                moves_planned: plan.moves.len(),
                 schedule: Schedule(plan.moves),
                 usable,
                 stuck: plan.stuck,

@@ -45,6 +45,37 @@ fn disks_that_are_away_are_waited_for() {
     assert_eq!((task(&cluster, 1).state(), &task(&cluster, 1).reason[..]), (TaskState::Done, ""));
 }
 
+/// While some moves of each plan cannot begin, the other moves may undo those of the plan before. The task ends all the same.
+#[test]
+fn plans_without_progress_end() {
+    let mut cluster = Cluster::with_racks(6);
+    puts(&mut cluster, 60);
+    cluster.done(Action::RegisterNode(wire::RegisterNode { rack: "r1".into(), ..register(7, 1) }));
+    begun(&mut cluster, TaskKind::Rebalance, 0, 0);
+    cluster.set_node(2, Health::Suspect);
+    let (mut healer, mut moves) = (Healer::new(), 0);
+    for seconds in (0..900).step_by(5) {
+        // The two disks of each node take turns as the smaller one, so each plan has new moves.
+        let space = |disk| {
+            let is_small = (u64::from(disk) + seconds / 15) % 2 == 0;
+            placement::DiskSpace::new(1 << 20, if is_small { 8 << 20 } else { 32 << 20 })
+        };
+        let fills =
+            Fills { disks: (1..=14).map(|disk| (DiskId(disk), space(disk))).collect(), ..Fills::default() };
+        let conditions =
+            DiskConditions { at: Monotonic::new(Duration::from_secs(seconds)), fills, ..conditions() };
+        let now = Timestamp::from_millis(cluster.now_ms);
+        let actions =
+            healer.next(&cluster.state, &cluster.pending.over(&cluster.kv), now, &conditions).unwrap();
+        moves += actions.iter().filter(|action| matches!(action, Action::MoveSlot(_))).count();
+        actions.into_iter().for_each(|action| drop(cluster.done(action)));
+        while (1..=7).map(|node| cluster.work(node)).sum::<usize>() > 0 {}
+    }
+    let task = task(&cluster, 1);
+    assert!(moves > 0 && task.state() == TaskState::Done, "{moves} moves, {task:?}");
+    assert!(task.reason.contains("is suspect"), "{task:?}");
+}
+
 /// A new leader does not know how full disks are. Until they have reported, no slot moves to them, and no rebalance ends.
 #[test]
 fn unheard_disks_take_nothing() {
