@@ -30,7 +30,7 @@ const HEADER_BYTES: u64 = 4096;
 struct Harm {
     /// Shards that are destroyed immediately.
     now: BTreeSet<ShardName>,
-    /// The shards of `now` that follow the damage at the unconfirmed end of the log, and that the index has forgotten in a power loss.
+    /// The shards of `now` that follow the damage at the unconfirmed end of the log, and that the index does not know.
     torn: BTreeSet<ShardName>,
     /// Shards that may be lost later.
     later: BTreeSet<ShardName>,
