@@ -11,6 +11,7 @@ use proto::{Detail, ErrorCode, Failure, Request, Role, Timestamp, calls, wire};
 use tracing::debug;
 
 use super::caller::{CallError, Caller, Reply, Target};
+use super::checkpoints::Checkpoints;
 use super::followers::Followers;
 use super::successor::search_after;
 use crate::net::{Expect, NetError};
@@ -44,7 +45,8 @@ const METAS_MAX: usize = 64;
 /// When the asked server is unresponsive, the other servers are asked for the leader, and the call is repeated
 /// there: see [`successor`](super::successor).
 ///
-/// In a cluster that allows it, lookups and listings go to all voters in turn.
+/// In a cluster that allows it, lookups and listings go to all voters in turn. The pages of a full backup are read from the server
+/// that has its checkpoint, also when that server no longer leads.
 #[derive(Clone)]
 pub struct Leader<E: Env> {
     caller: Caller<E>,
@@ -90,6 +92,10 @@ impl<E: Env> Leader<E> {
         let deadline = clock.now().after(timeout);
         if let Some(answer) = self.ask_follower(&call, timeout).await {
             return answer;
+        }
+        let holder = self.known().checkpoints.holder(&call);
+        if let Some(address) = holder {
+            return self.call_only(address, call, deadline).await;
         }
         let mut attempts = Attempts::default();
         let mut last: Option<(String, CallError)> = None;
@@ -184,6 +190,26 @@ impl<E: Env> Leader<E> {
         }
     }
 
+    /// Repeats a call that only the server at `address` can answer.
+    async fn call_only(&self, address: String, call: Call, deadline: Monotonic) -> Result<Reply, CallError> {
+        let (clock, rng) = (self.caller.env().clock(), self.caller.env().rng());
+        let target = Target { address, expect: Expect::Role(Role::Meta) };
+        let mut attempts = Attempts::default();
+        loop {
+            let limit = attempts.limit().min(deadline.since(clock.now()));
+            let error = match self.caller.call(&target, call.clone(), Vec::new(), limit).await {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error,
+            };
+            let next = attempts.after(&target.address, &error, 1);
+            let pause = BACK_OFF.jittered(attempts.pause(1).unwrap_or(0), rng);
+            if next == Next::GiveUp || pause >= deadline.since(clock.now()) {
+                return Err(error);
+            }
+            clock.sleep(pause).await;
+        }
+    }
+
     /// Asks one server, until it answers or a better server is known.
     async fn ask_once(&self, target: &Target, call: Call, limit: Duration) -> Result<Reply, AttemptError> {
         // Any server knows the list of servers.
@@ -254,7 +280,8 @@ impl<E: Env> Leader<E> {
                     known.learn_time(reply.cluster_time_ms, now);
                 }
             }
-            _ => {
+            result => {
+                known.checkpoints.learn(result, address);
                 known.confirm(address);
                 known.learn_time(reply.cluster_time_ms, now);
             }
@@ -307,6 +334,7 @@ struct ServiceView {
     members_at: Option<Monotonic>,
     members_version: u64,
     followers: Followers,
+    checkpoints: Checkpoints,
 }
 
 impl ServiceView {
@@ -320,6 +348,7 @@ impl ServiceView {
             members_at: None,
             members_version: 0,
             followers: Followers::default(),
+            checkpoints: Checkpoints::default(),
         }
     }
 

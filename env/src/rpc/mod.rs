@@ -10,6 +10,7 @@
 //! to each peer. [`Leader`] sends requests to the current leader of the metadata service.
 
 mod caller;
+mod checkpoints;
 mod followers;
 mod hello;
 mod leader;

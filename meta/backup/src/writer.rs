@@ -6,8 +6,8 @@ use bytes::Bytes;
 use client::{Admin, Source, SourceError};
 use env::{Env, Rng};
 use proto::limits::INLINE_BYTES_MAX;
-use proto::wire;
 use proto::wire::backup_frame::Content;
+use proto::{ErrorCode, wire};
 
 use crate::format::{Frames, SALT_BYTES, preamble};
 use crate::{BackupKey, Error};
@@ -20,6 +20,7 @@ pub struct Writer<E: Env> {
     ready: VecDeque<Bytes>,
     /// The question for the next page; `None` behind the last one.
     next: Option<wire::ReadBackup>,
+    is_lost: bool,
 }
 
 impl<E: Env> Writer<E> {
@@ -42,7 +43,7 @@ impl<E: Env> Writer<E> {
         let ready = [preamble, frames.seal(Content::Head(head.clone()))?].into();
         let next =
             Some(wire::ReadBackup { index: head.index, after_index: head.after_index, ..Default::default() });
-        Ok(Self { admin, head, frames, ready, next })
+        Ok(Self { admin, head, frames, ready, next, is_lost: false })
     }
 
     /// The state that the backup has.
@@ -50,8 +51,16 @@ impl<E: Env> Writer<E> {
         &self.head
     }
 
+    /// Returns true if a read has failed because the server has died, or no longer has the state of this backup. No other server has
+    /// that state, but a new backup can succeed.
+    pub fn is_lost(&self) -> bool {
+        self.is_lost
+    }
+
     async fn fetch(&mut self, read: wire::ReadBackup) -> Result<Bytes, Error> {
-        let page = self.admin.read_backup(read.clone()).await?;
+        let page = self.admin.read_backup(read.clone()).await;
+        self.is_lost = page.as_ref().is_err_and(|error| error.code() != Some(ErrorCode::Internal));
+        let page = page?;
         let behind_row = |row: &wire::SnapshotRow| wire::ReadBackup {
             after_table: row.table.clone(),
             after_key: row.key.clone(),

@@ -62,11 +62,15 @@ pub(super) async fn back_up(cluster: &Cluster, previous: Option<u64>) -> (u64, B
     let admin = cluster.admin().await.unwrap();
     admin.note_backup(Default::default()).await.unwrap();
     admin.begin_backup(0).await.unwrap();
+    (writer.head().index, read_all(&mut writer).await.unwrap())
+}
+
+async fn read_all(mut writer: &mut Writer<simhost::SimEnv>) -> Result<Bytes, client::SourceError> {
     let mut file = Vec::new();
-    while let Some(piece) = (&mut writer).read(1 << 20).await.unwrap() {
+    while let Some(piece) = Source::read(&mut writer, 1 << 20).await? {
         file.extend(piece);
     }
-    (writer.head().index, file.into())
+    Ok(file.into())
 }
 
 pub(super) fn lose_disk(meta: &MetaHost) {
@@ -240,6 +244,49 @@ fn a_backup_is_restored() {
             assert_eq!(restore(cluster, first, &[full, incremental]).await, 6);
             check(cluster, first, objects).await;
             salvage(cluster, lost).await;
+        });
+    }
+}
+
+/// A deposed leader serves the rest of its full backup, also after it was unresponsive. The backup has the state of its beginning.
+#[test]
+fn a_full_backup_survives_a_change_of_leader() {
+    for seed in seeds() {
+        scenario(plan(seed), async |cluster, world| {
+            let mut objects = Objects::new();
+            put_round(cluster, &mut objects, 1).await;
+            let admin = cluster.admin().await.unwrap();
+            let mut writer = Writer::begin(admin.clone(), &world.stream("salt"), &key(), None).await.unwrap();
+            let (deposed, followers) = leader_and_followers(cluster);
+            admin.transfer_leader(followers[0].id).await.unwrap();
+            put_round(cluster, &mut Objects::new(), 2).await;
+            assert_ne!(admin.status().await.unwrap().leader_id, deposed.id.0);
+            deposed.process.host().pause();
+            let resume = async {
+                world.sleep(8 * SECOND).await;
+                deposed.process.host().resume();
+            };
+            let (file, ()) = tokio::join!(biased; read_all(&mut writer), resume);
+
+            cluster.metas().iter().for_each(|meta| lose_disk(meta));
+            restore(cluster, &deposed, &[file.unwrap()]).await;
+            check(cluster, &deposed, objects).await;
+        });
+    }
+}
+
+/// The checkpoint of a full backup ends with its server's process, whether or not the server returns. The next backup succeeds.
+#[test]
+fn a_full_backup_is_lost_with_its_server() {
+    for down in [SECOND, 900 * SECOND] {
+        scenario(plan(0), async |cluster, world| {
+            let admin = cluster.admin().await.unwrap();
+            let mut writer = Writer::begin(admin.clone(), &world.stream("salt"), &key(), None).await.unwrap();
+            leader_and_followers(cluster).0.process.kill(Death::Process, down);
+            read_all(&mut writer).await.unwrap_err();
+            assert!(writer.is_lost());
+            let mut writer = Writer::begin(admin, &world.stream("salt"), &key(), None).await.unwrap();
+            read_all(&mut writer).await.unwrap();
         });
     }
 }

@@ -46,6 +46,8 @@ pub(crate) enum Command {
 }
 
 pub(crate) const KEY_FILE: &str = "/etc/cadole/backup.key";
+/// One command begins a backup at most this many times.
+const ATTEMPTS_MAX: u32 = 3;
 
 #[derive(Debug, clap::Args)]
 struct KeyFile {
@@ -139,9 +141,8 @@ async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
     if let Some(reason) = &broken {
         note(&format!("making a full backup, since the last chain of backups is broken: {reason}"));
     }
-    let mut writer = Writer::begin(cluster.admin(), &OsRng::new(), &key, previous).await?;
-    let (head, name) = (writer.head().clone(), Name::of(writer.head()));
-    let bytes = place.write(&name, &mut writer).await?;
+    let (head, bytes) = store(&cluster, &place, &key, previous).await?;
+    let name = Name::of(&head);
     place.check(std::slice::from_ref(&name), &key, previous.unwrap_or(0)).await.with_context(|| {
         format!("the new backup cannot be read back: check the storage of {}", arguments.to.display())
     })?;
@@ -206,6 +207,27 @@ async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
         )
     });
     Ok(())
+}
+
+/// Stores a new backup, and returns its head and its size.
+async fn store(
+    cluster: &client::Cluster<os::Host>,
+    place: &Place,
+    key: &BackupKey,
+    previous: Option<u64>,
+) -> anyhow::Result<(wire::BackupHead, u64)> {
+    let mut attempts = 1;
+    loop {
+        let mut writer = Writer::begin(cluster.admin(), &OsRng::new(), key, previous).await?;
+        let head = writer.head().clone();
+        match place.write(&Name::of(&head), &mut writer).await {
+            Err(error) if writer.is_lost() && attempts < ATTEMPTS_MAX => {
+                note(&format!("beginning a new backup, since this one was interrupted ({error:#})"));
+                attempts += 1;
+            }
+            written => return Ok((head, written?)),
+        }
+    }
 }
 
 /// Tells the cluster of a backup or drill. Before an upgrade is finalized, the cluster cannot keep that.
