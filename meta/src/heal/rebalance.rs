@@ -25,7 +25,7 @@ const IDLE_MAX: Duration = Duration::from_mins(10);
 const PER_DISK: PerDisk = PerDisk { slots: 4, small_slots: 64, small_bytes: 1 << 30 };
 /// A plan whose moves cannot begin for this long is made again.
 const REPLAN_AFTER: Duration = Duration::from_secs(10);
-/// The task makes no further plan after this many were completed or in vain, since clients may go on changing the balance.
+/// The task makes no further plan after this many plans were completed or had no effect, since clients may go on changing the balance.
 const PLANS_MAX: u32 = 3;
 
 /// The rebalance of a leader.

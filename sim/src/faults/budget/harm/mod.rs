@@ -17,13 +17,10 @@ use store::{INDEX_TABLES, Presence};
 use super::View;
 use crate::world::cluster::{Cluster, index_of};
 use crate::world::excuse::Excuse;
-use crate::world::log_pages::is_torn_end;
+use crate::world::log_pages::{PAGE, is_torn_end};
 use crate::world::logs::quietly;
 use crate::world::process::lock;
 use crate::world::verdict::{Kind, WRECKS};
-
-/// Length of a segment's header.
-const HEADER_BYTES: u64 = 4096;
 
 /// The effect of damage.
 #[derive(Debug, Default)]
@@ -137,7 +134,9 @@ async fn weigh(
         Err(_) => BTreeSet::new(),
     };
     harm.now = whole.keys().filter(|name| !still.contains(*name)).copied().collect();
-    harm.torn = torn_off(&copy, &present(), whole, &harm.now, (file, damage));
+    if !harm.now.is_empty() {
+        harm.torn = torn_off(&copy, &present(), whole, &harm.now, (file, damage));
+    }
     harm.later.retain(|name| whole.contains_key(name));
     if is_stale {
         harm.torn.clear();
@@ -176,7 +175,7 @@ fn is_struck(at: &RecordPlace, file: &FileName, damage: &Damage) -> bool {
 /// Returns true if the damage hits the first page of a segment.
 fn hits_header(file: &FileName, damage: &Damage) -> bool {
     let (start, bytes) = extent(damage);
-    file.as_str().starts_with("seg-") && bytes > 0 && start < HEADER_BYTES
+    file.as_str().starts_with("seg-") && bytes > 0 && start < PAGE as u64
 }
 
 /// Returns true if the damage hits this record.

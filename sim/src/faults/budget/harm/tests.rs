@@ -8,8 +8,6 @@ use simhost::{Death, World, WorldOptions};
 use super::*;
 use crate::world::testing::{PATH, Store, name, shard, store};
 
-const PAGE: u64 = 4096;
-
 fn places_in(store: &Store) -> RecordPlaces {
     (0..9).filter_map(|stripe| Some((name(stripe), store.place(name(stripe)).unwrap()?))).collect()
 }
@@ -18,7 +16,7 @@ fn places_in(store: &Store) -> RecordPlaces {
 async fn weighed(host: &Host, whole: &RecordPlaces, stripe: u32, pages: u64, stale: bool) -> Harm {
     let device = host.disk(PATH).unwrap();
     let RecordPlace { file, offset, .. } = whole[&name(stripe)].clone();
-    let (offset, bytes) = (offset + pages * PAGE, PAGE);
+    let (offset, bytes) = (offset + pages * PAGE as u64, PAGE as u64);
     let damage = if stale { Damage::StaleOnce { offset, bytes } } else { Damage::Zero { offset, bytes } };
     weigh(host, &device, whole, (&file, &damage)).await.unwrap()
 }
