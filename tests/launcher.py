@@ -53,6 +53,6 @@ class Processes(dict):
 
     def check_logs(self):
         """Prints the end of each log. A metadata server survives a bug in a command, but the test has failed."""
-        for log in [*self.dir.glob("*.log"), *self.dir.glob("**/meta-*/log")]:
+        for log in [*self.dir.glob("*.log"), *self.dir.glob("**/*/log")]:
             print(f"--- the end of {log}", *log.read_text().splitlines()[-12:], sep="\n")
             assert "refused because of a bug" not in log.read_text(), log

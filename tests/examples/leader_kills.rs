@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use cadoled::dev::Shape;
 use client::{Bucket, Cluster, Options};
+use launcher::Shape;
 use os::{Credentials, Host, HostOptions};
 use tests::{Content, TestCluster, peer, put, shape};
 

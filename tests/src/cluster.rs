@@ -7,10 +7,11 @@ use std::process::{Child, Command, ExitStatus};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use cadoled::dev::{self, Access, Daemon, Layout, Shape};
+use cadoled::dev::{self, Access};
 use client::{Bucket, Cluster};
+use launcher::{Daemon, Installer, Layout, Shape};
 use os::{Credentials, Host, HostOptions};
-use proto::wire;
+use proto::{Identity, MetaId, NodeId, wire};
 use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -274,42 +275,25 @@ impl TestCluster {
 
     /// Creates the files of another metadata server, with the settings of the first one, and returns its address.
     pub fn add_meta(&self, id: u64) -> String {
-        self.copy_first_daemon("meta", id)
-    }
-
-    /// Creates the files of another storage node in this rack, with the settings of the first one.
-    pub fn add_node(&self, id: u64, rack: &str) {
-        self.copy_first_daemon("node", id);
-        self.configure(&format!("node-{id}"), |text| {
-            text.replace("rack = \"rack-1\"", &format!("rack = {rack:?}"))
-        });
-    }
-
-    /// Returns the address of the new daemon.
-    fn copy_first_daemon(&self, role: &str, id: u64) -> String {
-        let [first, name] = [1, id].map(|id| format!("{role}-{id}"));
         let address = free_address();
-        let issued = peer::issue(&self.ca(), &format!("{role}/{id}"));
-        let certs = self.path().join("certs");
-        std::fs::copy(issued.certificate, certs.join(format!("{name}.crt"))).expect("copied");
-        std::fs::copy(issued.key, certs.join(format!("{name}.key"))).expect("copied");
-        let model = std::fs::read_to_string(self.config_of(&first)).expect("a configuration");
-        let text = model
-            .replace(&first, &name)
-            .replace("id = 1\n", &format!("id = {id}\n"))
-            .replace(&self.address(&first), &address);
-        let disks = model.lines().filter_map(|line| line.strip_prefix("path = \"")?.strip_suffix('"'));
-        for directory in disks.chain([""]) {
-            std::fs::create_dir_all(self.path().join(&name).join(directory)).expect("made");
-        }
-        std::fs::write(self.config_of(&name), text).expect("written");
+        self.installer().twin(&Identity::Meta(MetaId(id)), &address).expect("installed");
         address
     }
 
-    /// Changes the configuration file of a daemon.
-    pub fn configure(&self, name: &str, change: impl FnOnce(String) -> String) {
-        let text = std::fs::read_to_string(self.config_of(name)).expect("a configuration");
-        std::fs::write(self.config_of(name), change(text)).expect("written");
+    /// Creates the files of another storage node in this rack, with the settings of the first one.
+    pub fn add_node(&self, id: u32, rack: &str) {
+        let node = self.installer().twin(&Identity::Node(NodeId(id)), &free_address()).expect("installed");
+        node.set(&format!("node.rack = {rack:?}")).expect("set");
+    }
+
+    /// The installer of further daemons and clients.
+    pub fn installer(&self) -> Installer {
+        self.layout.installer(self.path()).expect("an authority")
+    }
+
+    /// Sets the keys of a TOML text in the configurations of the daemons that `name` selects.
+    pub fn set(&self, name: &str, settings: &str) {
+        self.names(name).iter().for_each(|name| self.daemon(name).set(settings).expect("set"));
     }
 
     /// Runs `clusterctl` with the words of this line, in the cluster's directory.
@@ -329,14 +313,7 @@ impl TestCluster {
 
     /// Limits the capacity of each disk. Call this before the nodes start.
     pub fn limit_disks(&self, capacity: &str) {
-        for node in self.names("nodes") {
-            self.configure(&node, |text| {
-                let limited =
-                    text.replace("path = \"disk-", &format!("capacity = \"{capacity}\"\npath = \"disk-"));
-                assert_ne!(text, limited, "{node} has no disks");
-                limited
-            });
-        }
+        self.set("nodes", &format!("node.disk.capacity = {capacity:?}"));
     }
 
     /// Starts all daemons of a new cluster, and bootstraps it.
@@ -357,8 +334,7 @@ impl TestCluster {
 
     /// The path of a daemon's configuration file.
     pub fn config_of(&self, name: &str) -> PathBuf {
-        let role = name.split('-').next().unwrap_or_default();
-        self.path().join(name).join(role).with_extension("toml")
+        self.daemon(name).config()
     }
 
     /// Starts a daemon unless it is running. It need not be part of the layout.
@@ -443,8 +419,7 @@ fn directory() -> TempDir {
 
 /// Returns an address with a port that is currently free.
 pub fn free_address() -> String {
-    let ports = dev::ports::free(0, 1).expect("a free port");
-    format!("127.0.0.1:{}", ports.first().expect("one"))
+    launcher::ports::free_address().expect("a free port")
 }
 
 /// Returns the reasons why the cluster is not whole, or `None` if it is.

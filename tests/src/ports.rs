@@ -4,8 +4,8 @@ use std::io;
 use std::net::{TcpListener, UdpSocket};
 use std::time::{Duration, Instant};
 
-use cadoled::dev::Layout;
-use cadoled::dev::ports::RESERVATIONS;
+use launcher::Layout;
+use launcher::ports::RESERVATIONS;
 
 /// Longest time that another cluster on the same ports may run.
 const TIMEOUT: Duration = Duration::from_secs(900);

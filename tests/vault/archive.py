@@ -8,16 +8,14 @@ import json
 import os
 import pathlib
 import shutil
-import tomllib
 
-from sites import Processes, eventually, run
+from sites import Processes, eventually, launch, run
 
 FILES = pathlib.Path(os.environ["RELEASE_FILES"])
 RELEASED = pathlib.Path(os.environ["RELEASED"])
 CURRENT = pathlib.Path(shutil.which("clusterctl")).parent
 METAS = [f"meta-{number}" for number in range(1, 4)]
 NODES = [f"node-{number}" for number in range(1, 7)]
-COMMANDS = {"meta": "cadoled meta", "node": "cadoled node", "s3": "cadole-s3", "portal": "cadole-portal"}
 
 
 def unpack(home, *names):
@@ -40,7 +38,6 @@ class ArchivedSite:
         self.dir = directory
         self.programs = programs
         self.processes = Processes(directory)
-        self.stop = self.processes.stop
 
     def ctl(self, line, status=0, user="clusterctl"):
         return run(f"{self.programs}/clusterctl --config {user}.toml {line}", status, cwd=self.dir)
@@ -51,23 +48,19 @@ class ArchivedSite:
     def retry(self, line):
         eventually(f"`{line}` succeeds", lambda: self.ctl(line, None).returncode == 0)
 
-    def spawn(self, name, line):
-        self.processes.start(name, line.split(), {"TOKIO_WORKER_THREADS": "1"})
-
     def start(self, *names, programs=None):
-        """Starts daemons, and waits until they listen."""
-        addresses = {}
-        for name in names:
-            role = name.partition("-")[0]
-            self.spawn(name, f"{programs or self.programs}/{COMMANDS[role]} --config {name}/{role}.toml")
-            config = tomllib.loads((self.dir / name / f"{role}.toml").read_text())
-            addresses[name] = config.get(role, config)["listen"]
-        for name, address in addresses.items():
-            self.processes.wait_until_ready(name, f"//{address}")
+        """Starts daemons, and waits until they serve."""
+        launch(self.dir, f"start {programs or self.programs}/cadoled", *names, threads=1)
+
+    def stop(self, *names):
+        """Stops these daemons, or the whole site."""
+        if not names:
+            self.processes.stop()
+        launch(self.dir, "stop", *names or ["all"])
 
     def start_dev(self):
         """Runs `cadoled dev`, and returns its greeting."""
-        self.spawn("dev", f"{self.programs}/cadoled dev --dir {self.dir}")
+        self.processes.start("dev", [self.programs / "cadoled", "dev", "--dir", self.dir], {"TOKIO_WORKER_THREADS": "1"})
         self.processes.wait_until_ready("dev")
         return self.processes.log("dev")
 

@@ -105,7 +105,7 @@ class Fire(WithTenant):
 
     def follow_again(self):
         second = self.second
-        second.kill("gateway")
+        second.kill("s3-1")
         second.with_approval(f"cert revoke {self.main.dir}/source/reader-vault-main.crt")
         second.prepare_to_follow(self.main)
         second.with_approval("vault follow source.toml")
@@ -196,7 +196,7 @@ class Mistakes(TwoSites):
         main, second = self.main, self.second
         self.set_up_vault()
         main.ctl(f"bucket create share --profile {main.profile}")
-        main.ctl("object put node.toml share/file")
+        main.ctl("object put node-1/node.toml share/file")
         second.pull()
         state = lambda: (second.vault_status()["source"], second.json("vault points share"), second.json("approve"))
         before = state()
@@ -263,9 +263,9 @@ class Outages(WithTenant):
             self.at_main.put("share", key, lost)
         second.pull()
         points = second.json("vault points share")
-        main.kill("meta")
-        shutil.rmtree(main.dir / "meta")
-        main.ctl("meta restore backups --key-file backup.key --server meta.toml --yes")
+        main.kill("meta-1")
+        shutil.rmtree(main.dir / "meta-1/data")
+        main.ctl("meta restore backups --key-file backup.key --server meta-1/meta.toml --yes")
         main.restart()
         main.start_gateway(self.sealing_key)
         self.at_main.put("share", "copy", b"newer")
@@ -365,32 +365,32 @@ class LargeObjects(TwoSites):
     def test_a_restore_keeps_a_put_that_overtakes_it(self):
         main, second = self.main, self.second
         self.set_up_vault()
-        main.ctl("object put meta.toml share/first")
+        main.ctl("object put meta-1/meta.toml share/first")
         self.put(17_000_000)
         second.pull()
         main.ctl("object rm --recursive share/ --yes")
         second.open_firewall()
         second.grant("reader", "restore", "vault", to=main)
         # The small object needs no storage node.
-        second.processes["node"].send_signal(signal.SIGSTOP)
+        os.kill(second.pid("node-1"), signal.SIGSTOP)
         main.start("restore", "clusterctl --config alice.toml vault restore share --from vault.toml --keep-newer --yes")
         main.retry("object get share/first first")
-        main.ctl("object put node.toml share/large")
-        second.processes["node"].send_signal(signal.SIGCONT)
+        main.ctl("object put node-1/node.toml share/large")
+        os.kill(second.pid("node-1"), signal.SIGCONT)
         self.assertEqual(main.processes["restore"].wait(DEADLINE_S), 0)
         main.ctl("object get share/large newer")
-        main.run("cmp newer node.toml")
+        main.run("cmp newer node-1/node.toml")
 
     def test_an_interrupted_check_passes_despite_a_new_bucket(self):
         second, verify = self.second, "vault verify --all --resume progress"
         self.set_up_vault()
         self.put(100_000)
         second.pull()
-        second.processes["node"].send_signal(signal.SIGSTOP)
+        os.kill(second.pid("node-1"), signal.SIGSTOP)
         second.start("verify", f"clusterctl --config alice.toml {verify}")
         eventually("the check has begun", (second.dir / "progress").exists)
         second.kill("verify")
-        second.processes["node"].send_signal(signal.SIGCONT)
+        os.kill(second.pid("node-1"), signal.SIGCONT)
         self.main.ctl(f"bucket create later --profile {self.main.profile}")
         second.pull()
         self.assertEqual(second.json(verify)["bytes_read"], 100_000)

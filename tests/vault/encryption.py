@@ -12,7 +12,7 @@ from tenant import Tenant, customer_key, error_of
 ROTATE, STATUS, ERASE = "s3 sealing-key rotate --yes", "s3 sealing-key status", f"tenant erase {TENANT}"
 BACKUP = "backups --key-file backup.key"
 DRILL = f"meta drill {BACKUP} --scratch ."
-OFFLINE = "offline salvage disk-0 disk-1 disk-2 --to saved"
+OFFLINE = "offline salvage node-1/disk-0 node-1/disk-1 node-1/disk-2 --to saved"
 NOT_FOUND = 3
 
 
@@ -218,7 +218,7 @@ class Erasure(WithKeys):
         self.assertEqual(second.json(f"{ERASE} --dry-run")["earlier"]["stage"], "keys_removed")
 
     def require_encryption(self):
-        main, put = self.main, "object put node.toml files/library"
+        main, put = self.main, "object put node-1/node.toml files/library"
         main.ctl(f"s3 encryption require {TENANT} --yes")
         self.assertIn("encrypt", main.ctl(put, FAILED))
         main.ctl(f"--tenant beaune {put}")
@@ -286,10 +286,10 @@ class Recovery(WithKeys):
         before = contents(tenant)
 
         main.kill()
-        shutil.rmtree(main.dir / "meta")
+        shutil.rmtree(main.dir / "meta-1/data")
         self.salvage_offline(before, renewed)
-        main.start("node", "cadoled node --config node.toml")
-        main.ctl(f"meta restore {BACKUP} --server meta.toml --yes")
+        main.start_daemons("node-1")
+        main.ctl(f"meta restore {BACKUP} --server meta-1/meta.toml --yes")
         main.restart()
         main.start_gateway(None)
         self.assertIn("--after-restore", main.ctl(STATUS, PROBLEM))

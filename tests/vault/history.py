@@ -254,13 +254,13 @@ class History(TwoSites):
         record.put("backups", "late", 70_000, {"day": "friday"}, **retention("COMPLIANCE", 60), ContentType="application/x-tar")
         record.put("photos", "late", 31_000, ContentType="image/jpeg")
         record.put("share", "late-and-small", 100)
-        main.kill("meta", "gateway")
-        shutil.rmtree(main.dir / "meta")
+        main.kill("meta-1", "s3-1")
+        shutil.rmtree(main.dir / "meta-1/data")
         return at_backup, at_point
 
     def recover_metadata(self, at_backup, at_point):
         main, second = self.main, self.second
-        main.ctl(f"meta restore {BACKUP} --server meta.toml --yes")
+        main.ctl(f"meta restore {BACKUP} --server meta-1/meta.toml --yes")
         main.restart()
         # A proof passes once the node has opened its disks.
         main.retry("prove")
@@ -374,7 +374,7 @@ class History(TwoSites):
         main.kill("puller")
         self.serve(main)
 
-        second.kill("gateway")
+        second.kill("s3-1")
         second.with_approval(f"cert revoke {main.dir}/source/reader-vault-main.crt")
         second.prepare_to_follow(main)
         second.with_approval("vault follow source.toml")

@@ -39,9 +39,9 @@ class OlderBackup(Way):
         drill = "clusterctl --config alice.toml meta drill copy --key-file backup.key --scratch ."
         eventually("the old shards go", lambda: main.run(drill, None).returncode == FAILED)
         eventually("all old shards are gone", lambda: not json.loads(main.run("clusterctl --config alice.toml --json status", None).stdout)["redundancy"]["garbage_extents"])
-        main.kill("meta")
-        shutil.rmtree(main.dir / "meta")
-        self.assertIn("has to rebuild", main.ctl("meta restore copy --key-file backup.key --server meta.toml --scratch . --yes"))
+        main.kill("meta-1")
+        shutil.rmtree(main.dir / "meta-1/data")
+        self.assertIn("has to rebuild", main.ctl("meta restore copy --key-file backup.key --server meta-1/meta.toml --scratch . --yes"))
         main.restart()
         main.start_gateway(None)
         eventually("both nodes return", lambda: len(main.json("node ls")) == 2)

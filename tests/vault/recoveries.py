@@ -60,17 +60,12 @@ class FastSite(Site):
 
     expires = True
 
-    def start(self, name, line):
-        if name == "gateway":
-            self.configure("s3.toml", "[https]", "day_ms = 1000\n[https]")
-        if name == "meta" and self.expires:
-            self.configure("meta.toml", "[meta]", "[meta]\nexpiry_every_ms = 200")
-        super().start(name, line)
-
-    def configure(self, file, old, new):
-        config = self.dir / file
-        if new not in config.read_text():
-            config.write_text(config.read_text().replace(old, new))
+    def start_daemons(self, *names):
+        if "s3-1" in names:
+            self.launch("set s3-1 day_ms=1000")
+        if "meta-1" in names and self.expires:
+            self.launch("set meta-1 meta.expiry_every_ms=200")
+        super().start_daemons(*names)
 
 
 class Customer:
@@ -474,7 +469,7 @@ class Restore(Way):
         self.restore(customer, before)
         self.assertEqual([customer.read(key) for key in "ab"], [OLD, OLD])
         self.assertEqual([customer.head(key).get("ServerSideEncryption") for key in "ab"], ["AES256", None])
-        self.assertIn("encrypt", customer.ctl("object put node.toml share/plain", FAILED))
+        self.assertIn("encrypt", customer.ctl("object put node-1/node.toml share/plain", FAILED))
         customer.delete("a")
         customer.erase()
         self.assertRegex(self.restore(customer, before, status=FAILED), "(?s)erased.*--undo")
@@ -780,9 +775,9 @@ class TakeOver(SharedDisaster):
         yield
         customer.move_to(self.second)
         self.assertEqual(customer.keys(), KEYS)
-        self.assertIn("quota-exceeded", customer.ctl("object put node.toml share/newer", FAILED))
+        self.assertIn("quota-exceeded", customer.ctl("object put node-1/node.toml share/newer", FAILED))
         customer.ctl("tenant quota TENANT --objects none")
-        self.assertIn("quota-exceeded", customer.ctl("object put node.toml share/newer", FAILED))
+        self.assertIn("quota-exceeded", customer.ctl("object put node-1/node.toml share/newer", FAILED))
 
     @in_stages
     def test_public_access(self):
@@ -810,7 +805,7 @@ class TakeOver(SharedDisaster):
         for each in [customer, erased]:
             each.move_to(self.second)
         self.assertEqual(customer.read("a"), OLD)
-        self.assertIn("encrypt", customer.ctl("object put node.toml share/plain", FAILED))
+        self.assertIn("encrypt", customer.ctl("object put node-1/node.toml share/plain", FAILED))
         self.assertEqual(error_of(erased.read, key="a"), "AccessDenied")
         self.assertIn("tenant lyon is erased", self.plan)
         self.assertRegex(self.earlier_plan, "tenant lyon was erased.*its keys return")
@@ -867,9 +862,9 @@ class Salvage(SharedDisaster):
         main = cls.main
         [older] = (main.dir / "backups").iterdir()
         main.ctl("meta backup backups --key-file backup.key")
-        main.kill("meta")
-        shutil.rmtree(main.dir / "meta")
-        restore = f"meta restore {older} --key-file backup.key --server meta.toml --scratch ."
+        main.kill("meta-1")
+        shutil.rmtree(main.dir / "meta-1/data")
+        restore = f"meta restore {older} --key-file backup.key --server meta-1/meta.toml --scratch ."
         cls.revival_plan = main.ctl(f"{restore} --revive-removed --dry-run")
         cls.restore_plan = main.ctl(f"{restore} --yes")
         main.restart()

@@ -143,7 +143,7 @@ class RemovedTenants(TwoSites):
         self.second.with_approval(f"vault accept {ERASED}")
         self.second.ctl(f"vault drill --sealing-key {main.dir}/s3.key")
         # A new gateway has no tenant key in its cache.
-        main.kill("gateway")
+        main.kill("s3-1")
         main.start_gateway(None)
         self.check()
 

@@ -46,8 +46,17 @@ def create_network():
         run(f"ip -netns {name} link set lo up")
 
 
+def launch(directory, *words, within="", threads=2):
+    """Runs the launcher, which configures, starts and ends the daemons of the cluster in `directory`."""
+    variables = {"PATH": os.environ["PATH"], "TOKIO_WORKER_THREADS": str(threads)}
+    run(f"{within} cadole-launcher {directory} {' '.join(words)}", cwd=directory, env=variables)
+
+
 class Site:
-    """One metadata server, one storage node, and on request a gateway and a puller. Commands run in the site's network and directory."""
+    """One metadata server, one storage node, and on request a gateway and a puller. Commands run in the site's network and directory.
+
+    The daemons have the names and the files of `cadoled dev`. `processes` are commands that run in the background.
+    """
 
     HOSTS = {"main": "10.78.0.2", "second": "10.78.0.3"}
 
@@ -84,8 +93,23 @@ class Site:
     def start(self, name, line):
         self.processes.start(name, self.within(line).split(), {"PATH": self.path})
 
+    def launch(self, *words):
+        launch(self.dir, *words, within=self.within(""))
+
+    def start_daemons(self, *names):
+        self.launch("start", shutil.which("cadoled", path=self.path), *names)
+
+    def pid(self, daemon):
+        return int((self.dir / daemon / "pid").read_text().split()[0])
+
     def kill(self, *names):
-        self.processes.stop(*names, kill=True)
+        """Kills these daemons and commands, or all of them."""
+        commands = [name for name in names if name in self.processes]
+        daemons = [name for name in names if name not in commands]
+        if commands or not names:
+            self.processes.stop(*commands, kill=True)
+        if (daemons or not names) and (self.dir / "cluster.toml").exists():
+            self.launch("kill", *daemons or ["all"])
 
     def destroy(self):
         self.kill()
@@ -93,17 +117,14 @@ class Site:
         if self.dir.exists():
             shutil.rmtree(self.dir)
 
-    def issue(self, role, name, out):
-        """Issues a certificate, and returns the section of a configuration that names it."""
-        self.run(f"cadoled ca issue --role {role} --id {name} --out {out}")
-        return f'[tls]\nca = "{out}/ca.crt"\ncertificate = "{out}/{role}-{name}.crt"\nkey = "{out}/{role}-{name}.key"\n'
-
     def grant(self, role, name, file, to=None, address=None):
         """Gives the site `to` a certificate of this site, and the configuration `file`.toml for it."""
         out = (to or self).dir / file
         shutil.rmtree(out, ignore_errors=True)
         address = address or f"{self.host}:{META}"
-        out.with_suffix(".toml").write_text(f'metas = ["{address}"]\ntenant = "{TENANT}"\n{self.issue(role, name, out)}')
+        self.run(f"cadoled ca issue --role {role} --id {name} --out {out}")
+        tls = f'[tls]\nca = "{out}/ca.crt"\ncertificate = "{out}/{role}-{name}.crt"\nkey = "{out}/{role}-{name}.key"\n'
+        out.with_suffix(".toml").write_text(f'metas = ["{address}"]\ntenant = "{TENANT}"\n{tls}')
 
     def install(self, capacity="1GiB"):
         """Creates a cluster with a new authority, two operators and a profile, but without tenants."""
@@ -111,25 +132,24 @@ class Site:
         self.run("cadoled ca init")
         self.grant("operator", "alice", "alice")
         self.grant("operator", "bob", "bob")
-        meta = f"{self.host}:{META}"
-        (self.dir / "meta.toml").write_text(f'[meta]\nid = 1\nlisten = "{meta}"\ndata = "meta"\n{self.issue("meta", 1, "certs")}')
-        self.start("meta", "cadoled meta --config meta.toml")
-        self.ctl(f"meta bootstrap 1={meta}")
-        self.add_node(1, "node", NODE, [f"disk-{number}" for number in range(self.data_shards + 1)], capacity)
+        self.ctl(f"meta bootstrap 1={self.add_meta(1, META)}")
+        self.add_node(1, NODE, self.data_shards + 1, capacity)
         self.retry(f"profile create {self.profile} --k {self.data_shards} --m 1 --shard 256KiB --failure-domain disk")
 
-    def add_node(self, number, name, port, disks, capacity="1GiB"):
-        node = f'[node]\nid = {number}\nsite = "{self.name}"\nrack = "a"\nlisten = "{self.host}:{port}"\nmetas = ["{self.host}:{META}"]\n'
-        node += f'data = "{name}"\nonly_mounted = false\n'
-        for disk in disks:
-            (self.dir / disk).mkdir()
-            node += f'[[node.disk]]\nname = "{disk}"\npath = "{disk}"\ncapacity = "{capacity}"\n'
-        (self.dir / f"{name}.toml").write_text(node + self.issue("node", number, "certs"))
-        self.start(name, f"cadoled node --config {name}.toml")
+    def add_meta(self, number, port):
+        """Returns the address."""
+        self.launch(f"add meta {number} {self.host}:{port}")
+        self.start_daemons(f"meta-{number}")
+        return f"{self.host}:{port}"
+
+    def add_node(self, number, port, disks, capacity="1GiB"):
+        self.launch(f"add node {number} {self.host}:{port} a {disks}")
+        self.launch(f"set node-{number} node.site='{self.name}' node.disk.capacity='{capacity}'")
+        self.start_daemons(f"node-{number}")
 
     def prepare_to_recode(self):
         """Adds the second node that a recoding needs, and the profile `wide`."""
-        self.add_node(2, "second-node", SECOND_NODE, ["second-disk"])
+        self.add_node(2, SECOND_NODE, 1)
         self.retry(f"profile create wide --k {self.data_shards + 1} --m 1 --shard 256KiB --failure-domain disk")
 
     def recode(self, data, extents, release=True):
@@ -150,24 +170,18 @@ class Site:
     def retry(self, line):
         eventually(f"`{line}` succeeds", lambda: self.run(f"clusterctl --config alice.toml {line}", None).returncode == 0)
 
-    def restart(self):
+    def restart(self, nodes="nodes"):
         self.kill()
-        for daemon in ["meta", "node"]:
-            self.start(daemon, f"cadoled {daemon} --config {daemon}.toml")
-        if (self.dir / "second-node.toml").exists():
-            self.start("second-node", "cadoled node --config second-node.toml")
+        self.start_daemons("meta-1", nodes)
         self.retry("tenant ls")
 
     def start_gateway(self, sealing_key):
-        config = self.dir / "s3.toml"
-        if not config.exists():
+        if not (self.dir / "s3-1").exists():
             shutil.copy(sealing_key, self.dir / "s3.key")
-            settings = f'listen = "{self.host}:{GATEWAY}"\nmetas = ["{self.host}:{META}"]\nprofile = "{self.profile}"\n'
-            settings += 'sealing_key = "s3.key"\n[https]\ncertificate = "../https.crt"\nkey = "../https.key"\n'
-            config.write_text(settings + self.issue("gateway", "s3", "certs"))
+            self.launch(f"add gateway s3-1 {self.host}:{GATEWAY} {self.profile} ../s3.key")
+            self.launch("set s3-1 https.certificate='../../https.crt' https.key='../../https.key'")
             self.give_sealing_key("s3.key")
-        self.start("gateway", "cadole-s3 --config s3.toml")
-        self.processes.wait_until_ready("gateway", self.endpoint)
+        self.start_daemons("s3-1")
 
     def give_sealing_key(self, file):
         """Names the file in the configurations of both operators."""

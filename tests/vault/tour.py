@@ -9,13 +9,13 @@ import os
 import pathlib
 import shutil
 
-from sites import FAILED, META, NEEDS_APPROVAL, NODE, PROBLEM, TENANT, TwoSites, create_network, eventually
+from sites import FAILED, META, NEEDS_APPROVAL, PROBLEM, SECOND_NODE, TENANT, TwoSites, create_network, eventually
 from tenant import Tenant
 
 NOT_FOUND = 3
 CANNOT_STOP = 5
 BACKUP = "backups --key-file backup.key"
-DISKS = "disk-0 disk-1 disk-2"
+DISKS = "node-1/disk-0 node-1/disk-1 node-1/disk-2"
 
 
 def setUpModule():
@@ -150,7 +150,7 @@ class Tour(TwoSites):
         self.steps("node ls", "disk ls", "group ls", "energy", "usage", "usage --buckets", "upgrade status", "upgrade finalize --yes")
         self.steps("can-stop meta 1", "can-stop node 1", "can-stop rack a", status=CANNOT_STOP)
         self.steps("whatif --fail disk=1", "whatif --fail node=1", "whatif --add node", "prove --report proof.json", "prove verify proof.json")
-        self.step(f"bench mixed --size 8KiB -n 40 --objects 4 --verify --bucket files --server-pid {self.main.processes['node'].pid}")
+        self.step(f"bench mixed --size 8KiB -n 40 --objects 4 --verify --bucket files --server-pid {self.main.pid('node-1')}")
 
     def tasks(self):
         self.steps("bucket rm imported --with-objects --dry-run", "bucket rm imported --with-objects --yes")
@@ -178,46 +178,32 @@ class Tour(TwoSites):
         (main.dir / "backups").mkdir()
         self.steps("meta backup-key backup.key", f"meta backup {BACKUP}", f"meta drill {BACKUP} --scratch .", "object put plan files/late")
         main.kill()
-        self.steps(f"offline list {DISKS}", f"offline check {DISKS}", "offline extract disk-0 --all --to shards")
+        self.steps(f"offline list {DISKS}", f"offline check {DISKS}", "offline extract node-1/disk-0 --all --to shards")
         self.steps(f"offline salvage {DISKS} --prefix late --dry-run", f"offline salvage {DISKS} --prefix late --to saved")
-        main.start("node", "cadoled node --config node.toml")
-        self.steps("meta recover --server meta.toml --dry-run", "meta recover --server meta.toml --yes")
-        shutil.rmtree(main.dir / "meta")
-        self.steps(f"meta restore {BACKUP} --server meta.toml --dry-run", f"meta restore {BACKUP} --server meta.toml --yes")
+        main.start_daemons("node-1")
+        self.steps("meta recover --server meta-1/meta.toml --dry-run", "meta recover --server meta-1/meta.toml --yes")
+        shutil.rmtree(main.dir / "meta-1/data")
+        self.steps(f"meta restore {BACKUP} --server meta-1/meta.toml --dry-run", f"meta restore {BACKUP} --server meta-1/meta.toml --yes")
         main.restart()
         main.retry("prove")
         self.steps("salvage --prefix late --dry-run", "salvage --prefix late --yes")
 
-    def start_twin(self, role, port):
-        """Starts the daemon with the id 2, with the settings of the first one. Returns its address."""
-        main = self.main
-        address = f"{main.host}:{port + 10}"
-        text = (main.dir / f"{role}.toml").read_text().partition("[tls]")[0].replace("id = 1", "id = 2")
-        home = main.dir / f"{role}-2"
-        for disk in DISKS.split():
-            (home / disk).mkdir(parents=True)
-        (home / "config.toml").write_text(text.replace(f"{main.host}:{port}", address) + main.issue(role, 2, home))
-        main.start(home.name, f"cadoled {role} --config {home}/config.toml")
-        return address
-
     def hardware(self):
-        self.start_twin("node", NODE)
+        self.main.add_node(2, SECOND_NODE, 3)
         eventually("the new disks are up", lambda: [disk["health"] for disk in self.main.json("disk ls")] == ["up"] * 6)
         slowly = "--limit 1KB/s --no-wait --yes"
         self.steps("rebalance --dry-run", f"rebalance {slowly}", "rebalance pause", "rebalance status", "rebalance resume", "rebalance cancel")
         for part in ["node", "disk"]:
             self.steps(f"{part} drain 1 --dry-run", f"{part} drain 1 {slowly}", f"{part} undrain 1")
         self.steps("disk replace 1 --new 4 --dry-run", "disk fail 6 --dry-run", "disk fail 6 --reason noisy --yes", "node drain 2 --yes")
-        self.main.kill()
-        config = self.main.dir / "meta.toml"
-        config.write_text(config.read_text().replace("[meta]", "[meta]\nsuspect_after_ms = 2000\ndown_after_ms = 3000"))
-        self.main.restart()
+        self.main.launch("set meta-1 meta.suspect_after_ms=2000 meta.down_after_ms=3000")
+        self.main.restart("node-1")
         eventually("the drained node is down", lambda: self.main.json("node ls")[1]["health"] == "down")
         self.step("node rm 2 --yes")
 
     def metadata_servers(self):
-        self.steps(f"meta add 2={self.start_twin('meta', META)}", "meta ls", "meta lead 1", "meta rm 2")
+        self.steps(f"meta add 2={self.main.add_meta(2, META + 10)}", "meta ls", "meta lead 1", "meta rm 2")
         self.main.kill()
-        shutil.rmtree(self.main.dir / "meta")
-        self.main.start("meta", "cadoled meta --config meta.toml")
+        shutil.rmtree(self.main.dir / "meta-1/data")
+        self.main.start_daemons("meta-1")
         self.step(f"meta bootstrap 1={self.main.host}:{META}")

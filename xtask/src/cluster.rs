@@ -199,6 +199,26 @@ impl Cluster {
     }
 }
 
+/// Sets the keys of a TOML text in the configurations of the daemons that `name` selects. They apply after the next start.
+pub(crate) fn configure(dir: &Path, name: &str, settings: &str) -> anyhow::Result<()> {
+    launcher(dir, &["set", name, settings])
+}
+
+/// Limits the capacity of each disk of the storage nodes.
+pub(crate) fn limit_disks(dir: &Path, mebibytes: u64) -> anyhow::Result<()> {
+    configure(dir, "nodes", &format!("node.disk.capacity = '{mebibytes}MiB'"))
+}
+
+/// Adds a storage node with the settings of node 1, in its own rack. It starts with the other nodes.
+pub(crate) fn add_node(dir: &Path, id: u32) -> anyhow::Result<()> {
+    launcher(dir, &["add", "twin", &id.to_string(), &format!("rack-{id}")])
+}
+
+fn launcher(dir: &Path, arguments: &[&str]) -> anyhow::Result<()> {
+    let program = run::build(run::Profile::Dev, &[run::LAUNCHER])?.join(run::LAUNCHER);
+    run::check(Command::new(program).arg(dir).args(arguments))
+}
+
 /// A command for the program, in a network namespace or in that of this process.
 fn command_in(namespace: Option<&str>, program: &Path) -> Command {
     let Some(namespace) = namespace else { return Command::new(program) };

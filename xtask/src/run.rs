@@ -102,6 +102,8 @@ pub(crate) const INSTALLED_PACKAGES: [&str; 4] = [
     "--package=cadole-gateway",
     "--package=cadole-portal",
 ];
+/// The program that configures and starts the daemons of test clusters.
+pub(crate) const LAUNCHER: &str = "cadole-launcher";
 
 /// The library of the S3 gateway declares a newer compiler than it needs.
 pub(crate) const ANY_COMPILER: &str = "--ignore-rust-version";

@@ -10,7 +10,7 @@ use std::process::{Command, ExitCode, Stdio};
 use anyhow::Context;
 use clap::Args;
 
-use crate::cluster::Cluster;
+use crate::cluster::{self, Cluster};
 use crate::{packages, run};
 
 /// The list of cases that are known to pass.
@@ -84,16 +84,8 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 fn shorten_days(cluster: &Cluster, dir: &Path) -> anyhow::Result<()> {
     let daemons = ["metas", "s3-1"];
     cluster.dev(&[&["kill"], &daemons[..]].concat())?;
-    for (file, before, key) in [
-        ("meta-1/meta.toml", "[meta]\n", "expiry_every_ms = 100"),
-        ("meta-2/meta.toml", "[meta]\n", "expiry_every_ms = 100"),
-        ("meta-3/meta.toml", "[meta]\n", "expiry_every_ms = 100"),
-        ("s3-1/s3.toml", "", &format!("day_ms = {DAY_MS}")),
-    ] {
-        let file = dir.join(file);
-        let text = fs::read_to_string(&file)?.replace("expiry_every_ms", "# expiry_every_ms");
-        fs::write(&file, text.replacen(before, &format!("{before}{key}\n"), 1))?;
-    }
+    cluster::configure(dir, "metas", "meta.expiry_every_ms = 100")?;
+    cluster::configure(dir, "s3-1", &format!("day_ms = {DAY_MS}"))?;
     cluster.dev(&[&["start"], &daemons[..]].concat())?;
     run::check(cluster.clusterctl().args(["status", "--wait", "60"]).stdout(Stdio::null()))
 }

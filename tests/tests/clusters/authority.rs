@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use cadoled::dev::Shape;
+use launcher::Shape;
 use rustix::process::Signal;
 use tests::{TIMEOUT, TestCluster, eventually, program, shape};
 

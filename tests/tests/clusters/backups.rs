@@ -5,9 +5,9 @@ use std::future::ready;
 use std::process::Command;
 
 use bytes::Bytes;
-use cadoled::dev::Shape;
 use client::{Bucket, Precondition};
 use env::{Batch, Kv, Kvs, Purpose};
+use launcher::Shape;
 use meta::raft::{encoding, inspect};
 use os::Host;
 use os::kv::OsKvs;
@@ -314,4 +314,36 @@ async fn a_recovery_ends_before_an_entry() {
     assert_eq!(["2/100", "3/100", "4/100"].map(|key| listed.contains(key)), [false, true, true], "{listed}");
     go_on(&cluster);
     check(&cluster, &[1, 2]).await;
+}
+
+/// The leader is killed while it serves a full backup, and the same command stores a new one. A round in which the kill comes too
+/// late is repeated.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_outlives_the_leader() {
+    let cluster = TestCluster::start(Shape { nodes_per_rack: 1, ..shape() }).await;
+    // These objects lie in the metadata, and fill several pages of a backup.
+    cluster.run("bench put --keep --bucket files --size 4KiB -n 1000 -c 32").ok();
+    cluster.run("meta backup-key key").ok();
+    let operator = cluster.operator().await;
+    for round in 0..10 {
+        let (leader, place) =
+            (cluster.leader(&operator).await, cluster.path().join(format!("backups-{round}")));
+        fs::create_dir(&place).expect("made");
+        let files = || fs::read_dir(&place).expect("a directory").count();
+        let said = std::thread::scope(|scope| {
+            let backup = scope.spawn(|| cluster.run(&format!("meta backup backups-{round} --key-file key")));
+            while files() == 0 && !backup.is_finished() {
+                std::thread::sleep(std::time::Duration::from_millis(1));
+            }
+            cluster.kill(&leader);
+            cluster.start_again(&leader);
+            backup.join().expect("no panic").ok()
+        });
+        assert_eq!(files(), 1, "an unfinished file is left");
+        if said.err.contains("beginning a new backup") {
+            let drill = cluster.json(&format!("meta drill backups-{round} --key-file key --scratch ."));
+            return assert_eq!(drill["objects"], 1000, "{drill}");
+        }
+    }
+    panic!("no kill has interrupted a backup");
 }

@@ -1,8 +1,8 @@
 //! The promised space of uneven clusters on real file systems, against the bytes that they take.
 
-use cadoled::dev::Shape;
 use client::PutOptions;
 use futures_util::future::join_all;
+use launcher::Shape;
 use prerequisites::Prerequisite;
 use tests::{Content, TestCluster, eventually, put_with, shape};
 

@@ -8,15 +8,10 @@ use tests::{TestCluster, shape};
 fn snapshot_every(cluster: &TestCluster, entries: u64) {
     for name in cluster.names("metas") {
         cluster.stop(&name);
-        cluster.configure(&name, |text| {
-            let others = text.lines().filter(|line| {
-                !["snapshot_every", "log_entries", "follower_reads"].iter().any(|key| line.starts_with(key))
-            });
-            let keys = format!(
-                "[meta]\nsnapshot_every_entries = {entries}\nlog_entries_kept = 0\nfollower_reads = true"
-            );
-            others.collect::<Vec<_>>().join("\n").replace("[meta]", &keys) + "\n"
-        });
+        let keys = format!(
+            "[meta]\nsnapshot_every_entries = {entries}\nlog_entries_kept = 0\nfollower_reads = true"
+        );
+        cluster.set(&name, &keys);
         cluster.start_again(&name);
     }
 }

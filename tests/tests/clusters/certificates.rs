@@ -6,7 +6,7 @@ use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
-use cadoled::dev::Shape;
+use launcher::Shape;
 use rustix::process::Signal;
 use tests::program::Running;
 use tests::{TestCluster, eventually, peer, program, shape};
@@ -43,7 +43,7 @@ async fn certificates_are_renewed_under_running_daemons() {
     let socket = cluster.path().join("syslog");
     let syslog = UnixDatagram::bind(&socket).expect("a socket");
     for name in cluster.names("metas") {
-        cluster.configure(&name, |text| text.replace("[meta]\n", &format!("[meta]\nsyslog = {socket:?}\n")));
+        cluster.set(&name, &format!("meta.syslog = {socket:?}"));
     }
     cluster.launch().await;
     let hang_up = || cluster.names("all").iter().for_each(|name| cluster.daemon(name).signal(Signal::HUP));
@@ -159,7 +159,7 @@ async fn the_authority_serves_nodes() {
     for (from, to) in [&aging.certificate, &aging.key].into_iter().zip(files(2)) {
         std::fs::copy(from, to).expect("copied");
     }
-    cluster.configure("node-2", |text| format!("{text}\n[network]\nauthority = \"{address}\"\n"));
+    cluster.set("node-2", &format!("network.authority = '{address}'"));
     cluster.launch().await;
     eventually("the node has renewed", async || cluster.log_of("node-2").find("certificate renewed")).await;
     wait_until_ending(&cluster, &[]).await;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use cadoled::dev::Shape;
 use client::{Bucket, GetError, GetOptions, ObjectStat, PutOptions};
+use launcher::Shape;
 use os::Host;
 use proto::wire::request::Call;
 use proto::{ExtentId, MetaId, Role, wire};

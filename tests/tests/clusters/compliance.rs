@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use cadoled::dev::Shape;
 use client::Cluster;
+use launcher::Shape;
 use os::{CredentialPaths, Host};
 use proto::calls::{self, Access, Service};
 use proto::prost::Message;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use cadoled::dev::Daemon;
+use launcher::Daemon;
 use rustix::process::Signal;
 use tests::program::{self, Running};
 use tests::{TestCluster, eventually};

@@ -5,7 +5,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Command;
 
-use cadoled::dev::Shape;
+use launcher::Shape;
 use serde_json::{Value, json};
 use tests::{TestCluster, eventually, program, shape};
 
@@ -60,7 +60,7 @@ async fn a_disk_is_found_after_its_death() {
     install_device(root);
     read_smart(root, 2);
     let sources = format!("[node]\nsysfs = {:?}\nsmart = {:?}\n", root.join("sys"), root.join("smart"));
-    cluster.configure("node-1", |text| text.replace("[node]\n", &sources));
+    cluster.set("node-1", &sources);
     cluster.launch().await;
     let disk_of = |node: u32| {
         let disks = cluster.json("disk ls");
@@ -112,8 +112,7 @@ async fn a_disk_is_found_after_its_death() {
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_of_nodes_are_set() {
     let cluster = TestCluster::make(Shape { metas: 1, disks: 1, ..shape() }).await;
-    cluster
-        .configure("meta-1", |text| text.replace("[meta]\n", "[meta]\nmove_bytes_per_s_per_disk = 1000\n"));
+    cluster.set("meta-1", "meta.move_bytes_per_s_per_disk = 1000");
     cluster.launch().await;
     let limits = |flags: &str| {
         let json = cluster.json(format!("node limit {flags}").trim());

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cadoled::dev::Shape;
+use launcher::Shape;
 use serde_json::Value;
 use tests::{Load, TestCluster, eventually, shape};
 
@@ -38,12 +38,14 @@ async fn from_one_machine_to_six_racks() {
     let cluster = TestCluster::make(Shape { racks: 6, nodes_per_rack: 1, ..shape() }).await;
     cluster.limit_disks("2GiB");
     cluster.add_node(7, "rack-1");
-    for disk in 2..6 {
-        std::fs::create_dir(cluster.path().join(format!("node-1/disk-{disk}"))).expect("a directory");
-        cluster.configure("node-1", |text| {
-            format!("{text}\n[[node.disk]]\nname = 'disk-{disk}'\npath = 'disk-{disk}'\ncapacity = '1GiB'\n")
-        });
-    }
+    let disks = (0..6).map(|disk| {
+        std::fs::create_dir_all(cluster.path().join(format!("node-1/disk-{disk}"))).expect("a directory");
+        format!(
+            "{{ name = 'disk-{disk}', path = 'disk-{disk}', capacity = '{}GiB' }}",
+            if disk < 2 { 2 } else { 1 }
+        )
+    });
+    cluster.set("node-1", &format!("node.disk = [{}]", Vec::from_iter(disks).join(", ")));
     cluster.spawn("meta-1");
     ctl(&cluster, &format!("meta bootstrap 1={}", cluster.address("meta-1")));
     start_nodes(&cluster, &[1], 6).await;

@@ -4,7 +4,7 @@
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use cadoled::dev::Shape;
+use launcher::Shape;
 use serde_json::Value;
 use tests::program::{self, Said};
 use tests::{Ledger, Load, TestCluster, shape, shards};

@@ -8,9 +8,9 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
-use cadoled::dev::Shape;
 use client::{Bucket, Error, GetError, PutError, PutOptions};
 use env::rpc::CallError;
+use launcher::Shape;
 use os::ca::Authority;
 use os::{Credentials, Host};
 use proto::wire::request::Call;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cadole::{Cluster, GetError, Lock, LockMode, Retention};
-use cadoled::dev::Layout;
 use futures_util::{StreamExt, TryStreamExt};
+use launcher::Layout;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path as Location;
 use object_store::{GetOptions, ObjectStore, ObjectStoreExt, integration as suite};

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use cadoled::dev::Shape;
+use launcher::Shape;
 use prerequisites::Prerequisite;
 use serde_json::Value;
 use tests::{Content, TestCluster, eventually, get, program, put, shape};
@@ -16,13 +16,7 @@ use crate::volumes::Volume;
 /// A cluster with one metadata server, which gives up a disk soon after it is down. Its daemons are not started yet.
 async fn impatient() -> TestCluster {
     let cluster = TestCluster::make(Shape { metas: 1, ..shape() }).await;
-    let times = "[meta]\ndown_after_ms = 4000\nout_after_ms = 5000\n";
-    cluster.configure("meta-1", |text| {
-        let lines = text
-            .lines()
-            .filter(|line| !line.starts_with("down_after_ms") && !line.starts_with("out_after_ms"));
-        Vec::from_iter(lines).join("\n").replace("[meta]\n", times)
-    });
+    cluster.set("meta-1", "[meta]\ndown_after_ms = 4000\nout_after_ms = 5000");
     cluster
 }
 

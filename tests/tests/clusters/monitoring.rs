@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use cadoled::dev::Shape;
+use launcher::Shape;
 use proto::{Request, Role, wire};
 use serde_json::{Value, json};
 use tests::program::{self, Running, Said};
@@ -110,7 +110,7 @@ async fn a_failure_reaches_the_pager_and_the_page() {
             "meta-3" => String::new(),
             _ => "[power]\nsysfs = \"sys\"".to_owned(),
         };
-        cluster.configure(name, |text| format!("{text}\n[monitor]\nmetrics = {address:?}\n{more}\n"));
+        cluster.set(name, &format!("[monitor]\nmetrics = {address:?}\n{more}"));
     }
     let meter = cluster.path().join("node-1/sys/class/hwmon/hwmon0");
     fs::create_dir_all(&meter).expect("made");

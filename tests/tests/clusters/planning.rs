@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use cadoled::dev::Shape;
+use launcher::Shape;
 use tests::program::{self, Said};
 use tests::{Content, TestCluster, eventually, put, shape};
 

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use cadole::{LockMode, Retention};
-use cadoled::dev::{Layout, Shape};
+use launcher::{Layout, Shape};
 use tests::program::{self, Said};
 use tests::{Content, TestCluster, eventually, get, peer, put, shape};
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use cadoled::dev::Shape;
+use launcher::Shape;
 use tests::{Content, TestCluster, eventually, program, put, shape, shards};
 
 /// A drain ends with a proof, each verdict has its exit status, and only an unchanged report verifies without the cluster.

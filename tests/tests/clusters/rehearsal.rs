@@ -3,8 +3,9 @@
 use std::process::Command;
 use std::time::Duration;
 
-use cadoled::dev::{Access, Shape};
+use cadoled::dev::Access;
 use client::Bucket;
+use launcher::Shape;
 use os::Host;
 use proto::Timestamp;
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use cadoled::dev::Shape;
+use launcher::Shape;
 use os::CredentialPaths;
 use proto::calls::{self, Access, Service};
 use proto::grant::{GrantKey, Scope};

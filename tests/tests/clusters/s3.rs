@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use cadoled::dev::{Access, Layout};
+use cadoled::dev::Access;
+use launcher::Layout;
 use tests::program::{self, Said};
 use tests::{TestCluster, eventually, shape};
 

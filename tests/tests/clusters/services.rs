@@ -56,7 +56,7 @@ async fn a_test_cluster_cleans_up() {
 
     let directory = test.directory().to_owned();
     let pids = ["meta-1", "node-1", "node-6"]
-        .map(|name| cadoled::dev::Daemon::new(&directory, name).pid().expect("it runs"));
+        .map(|name| launcher::Daemon::new(&directory, name).pid().expect("it runs"));
     let panicked = tokio::spawn(async move {
         let _test = test;
         panic!("a test fails");

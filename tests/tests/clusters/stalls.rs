@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use cadoled::dev::Shape;
+use launcher::Shape;
 use rustix::process::Signal;
 use tests::{Content, TestCluster, eventually, get, program, put, shape};
 

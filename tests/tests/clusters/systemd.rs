@@ -6,7 +6,7 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::Command;
 
-use cadoled::dev::Shape;
+use launcher::Shape;
 use prerequisites::Prerequisite;
 use rustix::process::Signal;
 use tests::program::{self, Running};

@@ -1,6 +1,6 @@
 //! Mistakes in addresses, labels and racks are noticed.
 
-use cadoled::dev::Shape;
+use launcher::Shape;
 use tests::{Content, TestCluster, eventually, put, shape};
 
 fn small() -> Shape {
@@ -12,12 +12,9 @@ fn small() -> Shape {
 async fn an_unreachable_node_is_down() {
     let cluster = TestCluster::start(small()).await;
     put(&cluster.bucket().await, "a", Content::new(1, 300_000)).await.expect("a put");
-    let right = std::fs::read_to_string(cluster.config_of("node-1")).expect("a configuration");
     let restart_at = async |address: String| {
         cluster.stop("node-1");
-        cluster.configure("node-1", |_| {
-            right.replace("[node]\n", &format!("[node]\nadvertise = '{address}'\n"))
-        });
+        cluster.set("node-1", &format!("node.advertise = '{address}'"));
         cluster.start_again("node-1");
         eventually("the node registers", async || {
             (cluster.run("--json node ls").json()[0]["address"] == address).then_some(())
@@ -46,7 +43,7 @@ async fn an_unreachable_node_is_down() {
 async fn racks_of_metadata_servers_and_new_labels_are_checked() {
     let cluster = TestCluster::make(small()).await;
     for (name, rack) in [("meta-1", "rack-1"), ("meta-2", "rack-1"), ("meta-3", "rack-2")] {
-        cluster.configure(name, |text| text.replace("[meta]\n", &format!("[meta]\nrack = '{rack}'\n")));
+        cluster.set(name, &format!("meta.rack = '{rack}'"));
     }
     cluster.launch().await;
     eventually("rack 2 may stop", async || {

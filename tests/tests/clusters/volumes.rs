@@ -5,10 +5,10 @@ use std::io;
 use std::path::PathBuf;
 use std::process::Command;
 
-use cadoled::dev::Shape;
 use client::Bucket;
 use env::{Batch, KeyRange, Kv, KvRead, Kvs, Order, Purpose, StorageErrorKind};
 use futures_util::future::join_all;
+use launcher::Shape;
 use os::Host;
 use os::kv::OsKvs;
 use prerequisites::Prerequisite;

@@ -10,8 +10,8 @@ use clap::Args;
 use serde_json::Value;
 
 use super::window::Window;
-use super::{home, machine, random_file};
-use crate::cluster::Cluster;
+use super::{machine, random_file};
+use crate::cluster::{self, Cluster};
 use crate::run::{self, Profile};
 use crate::tree::Tree;
 
@@ -58,7 +58,7 @@ pub(super) fn run(arguments: &Arguments, profile: Profile, dir: &Path) -> anyhow
     let disks = arguments.disks.to_string();
     let shape = ["--racks", "3", "--nodes-per-rack", "3", "--disks", &disks];
     drop(Cluster::start(&bin, &home, &shape)?);
-    home::set_metas(&home, "out_after_ms", OUT_AFTER_MS)?;
+    cluster::configure(&home, "metas", &format!("meta.out_after_ms = {OUT_AFTER_MS}"))?;
     let cluster = Cluster::start(&bin, &home, &[])?;
     let target = "files/objects";
     let began = Instant::now();

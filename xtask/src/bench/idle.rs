@@ -9,8 +9,8 @@ use std::{fs, thread};
 use anyhow::{Context, ensure};
 
 use super::load::table;
-use super::{home, machine};
-use crate::cluster::Cluster;
+use super::machine;
+use crate::cluster::{self, Cluster};
 use crate::procfs;
 
 const SHAPE: [&str; 6] = ["--racks", "5", "--nodes-per-rack", "3", "--disks", "1"];
@@ -52,7 +52,7 @@ fn start(bin: &Path, home: &Path) -> anyhow::Result<Cluster> {
         fs::write(daemon.join("node.toml"), config)?;
         (0..DISKS_OF_NODE).try_for_each(|disk| fs::create_dir(daemon.join(format!("disk-{disk}"))))?;
     }
-    home::limit_disks(home, DISK_MIB)?;
+    cluster::limit_disks(home, DISK_MIB)?;
     Cluster::start(bin, home, &[])
 }
 

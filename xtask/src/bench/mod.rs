@@ -5,7 +5,6 @@ mod cluster;
 mod codec;
 mod costs;
 mod heal;
-mod home;
 mod idle;
 mod load;
 mod network;

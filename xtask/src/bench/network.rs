@@ -7,8 +7,8 @@ use anyhow::Context;
 
 use super::cluster::SHAPE;
 use super::load::{Figures, Load, cases, compare};
-use super::{home, machine};
-use crate::cluster::Cluster;
+use super::machine;
+use crate::cluster::{self, Cluster};
 use crate::run;
 
 const SIZES: [u32; 2] = [64 << 10, 4 << 20];
@@ -20,7 +20,9 @@ pub(super) fn run(load: Load, bin: &Path, dir: &Path) -> anyhow::Result<()> {
         let link = Link::new(packet_bytes).context("network namespaces need root and iproute2")?;
         let measure = |tcp: bool| -> anyhow::Result<Vec<Figures>> {
             drop(Cluster::start(bin, &home, &SHAPE)?);
-            home::use_tcp(&home, tcp)?;
+            for name in ["metas", "nodes"] {
+                cluster::configure(&home, name, &format!("network.tcp = {tcp}"))?;
+            }
             let cluster = Cluster::start_between(bin, &home, &link.servers, &link.clients)?;
             let measured = cases
                 .iter()

@@ -10,9 +10,9 @@ use anyhow::{Context, bail};
 use clap::Args;
 
 use super::heal::stage;
+use super::machine;
 use super::window::Window;
-use super::{home, machine};
-use crate::cluster::Cluster;
+use crate::cluster::{self, Cluster};
 use crate::run::{self, Profile};
 use crate::tree::Tree;
 
@@ -48,13 +48,13 @@ pub(super) fn run(arguments: &Arguments, profile: Profile, dir: &Path) -> anyhow
     drop(Cluster::start(&bin, &home, &["--nodes-per-rack", "1", "--racks", &arguments.nodes.to_string()])?);
     // RS(4,2) stores three bytes for every two bytes of data.
     let share = arguments.mebibytes * 3 / 2 / u64::from(arguments.nodes) / 2;
-    home::limit_disks(&home, (share * ROOM).max(1024))?;
+    cluster::limit_disks(&home, (share * ROOM).max(1024))?;
     let cluster = Cluster::start(&bin, &home, &[])?;
     for (from, to) in [(&all, "files/objects"), (&some, "files/read"), (&some, "files/written")] {
         run::check(cluster.clusterctl().args(["object", "put", "--recursive"]).arg(from).arg(to))?;
     }
     drop(cluster);
-    home::add_node(&bin, &home, arguments.nodes + 1)?;
+    cluster::add_node(&home, arguments.nodes + 1)?;
     let cluster = Cluster::start(&bin, &home, &[])?;
     wait_for_disks(&cluster, arguments.nodes + 1)?;
     let load = Load {

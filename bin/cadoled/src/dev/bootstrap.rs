@@ -5,10 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use client::Cluster;
+use launcher::Layout;
 use os::{Credentials, Host, HostOptions};
 use proto::wire;
-
-use super::layout::Layout;
 
 /// Shards of a full stripe.
 const SHARD_BYTES: u32 = 1 << 20;

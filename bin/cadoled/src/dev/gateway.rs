@@ -9,18 +9,13 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use os::CredentialPaths;
-use os::ca::Authority;
+use launcher::{Layout, S3Gateway, ports};
 use os::rng::OsRng;
-use proto::Identity;
 use proto::wire::AccessKey;
 use s3::KeyRing;
 use s3::keys::{self, Preset};
-use serde::Serialize;
 
-use super::layout::{CERTIFICATE_DAYS, Layout, S3Gateway, paths, write_toml};
-use super::{BUCKET, PROFILE, TENANT, bootstrap, ports};
-use crate::ca::issue_into;
+use super::{BUCKET, PROFILE, TENANT, bootstrap};
 
 /// The name of the gateway.
 const NAME: &str = "s3-1";
@@ -38,17 +33,6 @@ pub struct Access {
 
 /// If the user creates a bucket with this name, its objects are public.
 const PUBLIC: &str = "website";
-
-/// The gateway's configuration file.
-#[derive(Serialize)]
-struct Config<'a> {
-    listen: &'a str,
-    metas: Vec<String>,
-    profile: &'a str,
-    sealing_key: &'a str,
-    public: [String; 1],
-    tls: CredentialPaths,
-}
 
 impl Access {
     /// The path of [`Self::variables`] for the cluster in `dir`.
@@ -111,32 +95,18 @@ impl Access {
 
 /// Writes the files of the gateway itself, and returns its address.
 fn configure(dir: &Path, layout: &Layout, sealing: &str) -> anyhow::Result<String> {
-    let home = dir.join(NAME);
-    fs::create_dir_all(&home)?;
-    let address = format!("127.0.0.1:{}", ports::free(0, 1)?.first().context("no port is free")?);
-    issue_into(
-        &Authority::open(&dir.join("ca"))?,
-        &Identity::Gateway(NAME.parse()?),
-        CERTIFICATE_DAYS,
-        &dir.join("certs"),
-    )?;
-    fs::write(home.join("sealing.key"), sealing)?;
-    let config = Config {
-        listen: &address,
-        metas: layout.meta_addresses(),
-        profile: PROFILE,
-        sealing_key: "sealing.key",
-        public: [format!("{TENANT}/{PUBLIC}")],
-        tls: paths("..", &format!("gateway-{NAME}")),
-    };
-    write_toml(&home.join("s3.toml"), &config)?;
+    let address = ports::free_address()?;
+    let gateway = S3Gateway { name: NAME.to_owned(), address: address.clone() };
+    let daemon = layout.installer(dir)?.gateway(&gateway, PROFILE, "sealing.key")?;
+    daemon.set(&format!("public = ['{TENANT}/{PUBLIC}']"))?;
+    fs::write(dir.join(NAME).join("sealing.key"), sealing)?;
     let operators = Layout::clusterctl_config(dir);
     let text = fs::read_to_string(&operators)?;
     if !text.contains("[s3]") {
         fs::write(&operators, format!("{text}\n[s3]\nsealing_key = \"{NAME}/sealing.key\"\n"))?;
     }
     let mut layout = layout.clone();
-    layout.gateways = vec![S3Gateway { name: NAME.to_owned(), address: address.clone() }];
+    layout.gateways = vec![gateway];
     layout.save(dir)?;
     Ok(address)
 }

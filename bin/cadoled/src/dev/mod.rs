@@ -2,12 +2,8 @@
 
 mod bootstrap;
 mod gateway;
-mod layout;
 mod portal;
-pub mod ports;
-mod process;
 mod restarts;
-mod starting;
 mod temporary;
 mod vault;
 
@@ -19,18 +15,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
+use launcher::{Daemon, Layout, PORTAL, PULLER, Shape, select};
 use proto::Level;
 use rustix::fs::{FlockOperation, flock};
 
 pub use bootstrap::{bootstrap, connect};
 pub use gateway::Access;
-pub use layout::{Layout, MetaServer, S3Gateway, Shape, StorageNode};
+pub use launcher::TENANT;
 use portal::Portal;
-pub use process::Daemon;
 use restarts::Restarts;
 
-/// The tenant of a new development cluster.
-pub const TENANT: &str = "demo";
 /// The bucket of a new development cluster.
 pub const BUCKET: &str = "files";
 /// The profile of a new development cluster.
@@ -116,7 +110,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
         }
         Some(Command::Start { names }) => {
             let daemons = select(&dir, names)?;
-            starting::start(&daemons, &std::env::current_exe()?)?;
+            launcher::start(&daemons, &std::env::current_exe()?)?;
             Ok(listed("started", &daemons))
         }
         Some(Command::Ps) => {
@@ -143,22 +137,6 @@ impl ShapeArguments {
             snapshot_every_entries: 20_000,
         }
     }
-}
-
-fn select(dir: &Path, names: &[String]) -> anyhow::Result<Vec<Daemon>> {
-    let layout = Layout::open(dir)?;
-    let mut daemons = Vec::new();
-    for name in names {
-        // The layout does not list these daemons.
-        let mut extras = vec![vault::PULLER, portal::NAME];
-        extras.retain(|extra| [extra, "all"].contains(&name.as_str()) && dir.join(extra).exists());
-        daemons.extend(extras.iter().map(|extra| Daemon::new(dir, extra)));
-        if extras.contains(&name.as_str()) {
-            continue;
-        }
-        daemons.extend(layout.select(name)?.iter().map(|name| Daemon::new(dir, name)));
-    }
-    Ok(daemons)
 }
 
 fn listed(what: &str, daemons: &[Daemon]) -> String {
@@ -262,7 +240,7 @@ impl Supervisor {
         self.start_servers(bootstrap::without_tenant(&self.dir.clone(), &self.layout.clone())).await?;
         let follows = vault::follow(&self.program, source).await?;
         if follows {
-            self.start_one(vault::PULLER)?;
+            self.start_one(PULLER)?;
         }
         let access = Access::of_vault(&self.dir, &self.layout, source)?;
         self.serve(&access).await?;
@@ -329,7 +307,7 @@ impl Supervisor {
                 Level::S3
             ));
         }
-        let program = process::gateway_beside(&self.program);
+        let program = self.program.with_file_name("cadole-s3");
         if !program.exists() {
             return Ok(format!("no S3 gateway runs: {} is not installed.\n\n", program.display()));
         }
@@ -338,7 +316,7 @@ impl Supervisor {
         self.serve(&access).await?;
         let links = match portal {
             Ok(portal) => {
-                self.start_one(portal::NAME)?;
+                self.start_one(PORTAL)?;
                 self.wait_until(|| portal.is_served()).await?;
                 portal.links
             }
@@ -349,7 +327,7 @@ impl Supervisor {
 
     /// This changes the gateway's configuration, so it precedes the gateway's start.
     async fn prepare_portal(&self, level: Level, access: &Access) -> anyhow::Result<Portal> {
-        let program = process::portal_beside(&self.program);
+        let program = self.program.with_file_name("cadole-portal");
         ensure!(program.exists(), "{} is not installed", program.display());
         ensure!(
             level >= Level::PORTAL,
@@ -404,17 +382,8 @@ impl Supervisor {
 
 impl Drop for Supervisor {
     fn drop(&mut self) {
-        use rustix::process::Signal;
-        // Storage nodes stop first, while the metadata servers still answer them. Then all metadata servers stop.
-        let (metas, nodes): (Vec<_>, Vec<_>) =
-            self.daemons.iter().partition(|daemon| daemon.name().starts_with("meta-"));
-        for group in [nodes, metas] {
-            group.iter().for_each(|daemon| daemon.signal(Signal::TERM));
-            for daemon in group {
-                if let Err(error) = daemon.stop() {
-                    eprintln!("{error:#}");
-                }
-            }
+        if let Err(error) = launcher::stop(&self.daemons) {
+            eprintln!("{error:#}");
         }
         self.ended();
     }

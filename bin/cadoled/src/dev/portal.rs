@@ -9,14 +9,12 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use anyhow::Context;
+use launcher::{Daemon, Layout, PORTAL, ports, read_toml, write_toml};
 use proto::wire::PortalRole;
 use s3::KeyRing;
 
-use super::layout::{Layout, write_toml};
-use super::{Access, TENANT, bootstrap, ports};
+use super::{Access, TENANT, bootstrap};
 
-/// The name of the daemon.
-pub(super) const NAME: &str = "portal";
 /// The people as whom developers sign in, with their roles.
 const PEOPLE: [(&str, PortalRole, &str); 2] = [
     ("Camille Martin", PortalRole::Administrator, "an administrator"),
@@ -53,19 +51,15 @@ impl Portal {
 
 /// Returns the portal's address.
 fn configure(dir: &Path, access: &Access) -> anyhow::Result<String> {
-    let (own_file, gateway_file) =
-        (dir.join(NAME).join("portal.toml"), dir.join(&access.gateway).join("s3.toml"));
-    let read = |file: &Path| -> anyhow::Result<toml::Table> {
-        os::text::read(file)?.parse().with_context(|| file.display().to_string())
-    };
+    let [own_file, gateway_file] = [PORTAL, &access.gateway].map(|name| Daemon::new(dir, name).config());
     if own_file.exists() {
-        return listen(&read(&own_file)?.into());
+        return listen(&read_toml(&own_file)?.into());
     }
     // The gateway may not hold its own port yet.
     let free = ports::free(0, 3)?.into_iter().map(|port| format!("127.0.0.1:{port}"));
     let mut free = free.filter(|address| *address != access.address);
     let (address, mut api) = free.next().zip(free.next()).context("no port is free")?;
-    if let Some(section) = read(&gateway_file)?.get("portal") {
+    if let Some(section) = read_toml(&gateway_file)?.get("portal") {
         api = listen(section)?;
     } else {
         let text = os::text::read(&gateway_file)?;
@@ -79,7 +73,7 @@ fn configure(dir: &Path, access: &Access) -> anyhow::Result<String> {
         s3_url = s3_url
         development = true
     };
-    fs::create_dir_all(dir.join(NAME))?;
+    fs::create_dir_all(dir.join(PORTAL))?;
     write_toml(&own_file, &config)?;
     Ok(address)
 }

@@ -5,14 +5,12 @@ use std::path::Path;
 use std::{fs, thread};
 
 use anyhow::Context;
-use os::ca::Authority;
+use launcher::Shape;
 use proto::Identity;
 use rustix::process::Signal;
 use tokio::sync::oneshot;
 
-use super::layout::{self, CERTIFICATE_DAYS};
-use super::{Shape, Supervisor, TENANT, bootstrap, stop_signal};
-use crate::ca::issue_into;
+use super::{Supervisor, TENANT, bootstrap, stop_signal};
 
 /// Runs the metadata servers and the storage nodes of a new cluster, until the standard input ends or a signal comes. Prints one line
 /// when the cluster serves. `service.toml` then has the configuration of the tenant.
@@ -32,9 +30,7 @@ fn supervise(dir: &Path, shape: &Shape) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut supervisor = Supervisor::open(dir, shape)?;
     let layout = supervisor.layout.clone();
-    let tenant = Identity::Tenant(TENANT.parse()?);
-    issue_into(&Authority::open(&dir.join("ca"))?, &tenant, CERTIFICATE_DAYS, &dir.join("certs"))?;
-    layout.write_client(&dir.join("service.toml"), layout::paths(dir, &format!("tenant-{TENANT}")))?;
+    layout.installer(dir)?.client(dir.join("service.toml"), &Identity::Tenant(TENANT.parse()?), TENANT)?;
     let (open, closed) = oneshot::channel::<()>();
     thread::spawn(move || {
         drop(io::copy(&mut io::stdin(), &mut io::sink()));

@@ -11,15 +11,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, ensure};
-use os::ca::Authority;
+use launcher::{Layout, PULLER};
 use proto::wire::SitePhase;
 
-use super::layout::{CERTIFICATE_DAYS, Layout, paths};
-use super::{Access, BUCKET, connect};
-use crate::ca::issue_into;
-
-/// The name of the puller among the daemons of the vault.
-pub(super) const PULLER: &str = "puller";
+use super::{Access, BUCKET, TENANT, connect};
 
 /// The directory of the vault of the cluster in `source`.
 pub(super) fn directory(source: &Path) -> PathBuf {
@@ -39,7 +34,8 @@ pub(super) async fn follow(cadoled: &Path, source: &Path) -> anyhow::Result<bool
     if let Some(row) = status.sites.and_then(|sites| sites.vault) {
         return Ok(matches!(row.phase(), SitePhase::Converting | SitePhase::Following));
     }
-    let mut command = tool(cadoled, &Layout::clusterctl_config(&dir));
+    let mut command = Command::new(cadoled.with_file_name("clusterctl"));
+    command.arg("--config").arg(Layout::clusterctl_config(&dir));
     command.args(["vault", "follow", "--yes"]).arg(source.join("reader.toml"));
     let output = tokio::task::spawn_blocking(move || command.output()).await?;
     let output = output.with_context(|| format!("cannot start `clusterctl` beside {}", cadoled.display()))?;
@@ -47,28 +43,13 @@ pub(super) async fn follow(cadoled: &Path, source: &Path) -> anyhow::Result<bool
     Ok(true)
 }
 
-/// The command of the puller whose directory is `home`.
-pub(super) fn puller(cadoled: &Path, home: &Path) -> Command {
-    let mut command = tool(cadoled, &home.with_file_name("importer.toml"));
-    command.args(["vault", "pull", "--from"]).arg(home.join("../../reader.toml"));
-    command
-}
-
-fn tool(cadoled: &Path, config: &Path) -> Command {
-    let mut command = Command::new(cadoled.with_file_name("clusterctl"));
-    command.arg("--config").arg(config);
-    command
-}
-
 /// Issues a certificate, and writes `ROLE.toml` for it, unless that file exists.
 fn configure(dir: &Path, role: &str, name: &str) -> anyhow::Result<()> {
-    let file = dir.join(role).with_extension("toml");
-    if file.exists() {
+    let file = format!("{role}.toml");
+    if dir.join(&file).exists() {
         return Ok(());
     }
-    let identity = format!("{role}/{name}").parse()?;
-    issue_into(&Authority::open(&dir.join("ca"))?, &identity, CERTIFICATE_DAYS, &dir.join("certs"))?;
-    Layout::open(dir)?.write_client(&file, paths("", &format!("{role}-{name}")))
+    Layout::open(dir)?.installer(dir)?.client(file, &format!("{role}/{name}").parse()?, TENANT)
 }
 
 /// The commands to try, as paragraphs.

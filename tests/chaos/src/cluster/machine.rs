@@ -1,6 +1,6 @@
 //! A machine with one daemon.
 
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Child;
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use anyhow::Context;
+use launcher::Daemon;
 use load::{Promise, lock};
 use proto::Identity;
 use rustix::process::{Pid, Signal, kill_process};
@@ -33,6 +33,7 @@ pub(crate) struct Machine {
     pub(crate) role: Role,
     pub(crate) ip: String,
     pub(crate) home: PathBuf,
+    pub(crate) daemon: Daemon,
     /// The disks, and then the data directory.
     pub(crate) volumes: Vec<Volume>,
     /// The id of the daemon. A machine gets a new one with each new metadata server.
@@ -79,6 +80,7 @@ impl Machine {
             network::attach(&name, &ip)?;
         }
         let machine = Self {
+            daemon: Daemon::new(dir, &name),
             name,
             role,
             ip,
@@ -166,19 +168,8 @@ impl Machine {
             ]);
         }
         command.arg(format!("LD_PRELOAD={}", libraries.join(":")));
-        let programs = lock(&self.programs);
-        match self.role {
-            Role::Meta => command.arg(programs.join("cadoled")).arg("meta"),
-            Role::Node => command.arg(programs.join("cadoled")).arg("node"),
-            Role::Gateway => command.arg(programs.join("cadole-s3")),
-        };
-        let log = File::options().create(true).append(true).open(self.home.join("log"))?;
-        command.arg("--config").arg(self.home.join("config.toml")).current_dir(&self.home);
-        command
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .with_context(|| format!("cannot start {}", self.name))
+        let daemon = self.daemon.command(&lock(&self.programs).join("cadoled"));
+        self.daemon.spawn(command.arg(daemon.get_program()).args(daemon.get_args()).current_dir(&self.home))
     }
 
     pub(crate) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
@@ -229,6 +220,6 @@ impl Machine {
     }
 
     pub(crate) fn log(&self) -> String {
-        String::from_utf8_lossy(&fs::read(self.home.join("log")).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy(&fs::read(self.daemon.log()).unwrap_or_default()).into_owned()
     }
 }

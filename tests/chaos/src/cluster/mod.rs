@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use launcher::Installer;
 use load::Promise;
 use os::Host;
-use os::ca::Authority;
 use proto::wire;
 use tokio::runtime::Handle;
 
@@ -37,7 +37,7 @@ pub(crate) struct Cluster {
     pub(crate) is_isolated: bool,
     pub(crate) journal: Arc<Journal>,
     pub(crate) runtime: Handle,
-    authority: Authority,
+    installer: Installer,
     operator: std::sync::OnceLock<client::Cluster<Host>>,
     /// The id of the last known leader.
     leader: AtomicU64,

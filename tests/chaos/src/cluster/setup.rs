@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use os::ca::Authority;
+use launcher::{Installer, MetaServer, S3Gateway, StorageNode};
 use os::{CredentialPaths, Credentials, Host, HostOptions};
-use proto::{Identity, wire};
+use proto::{Identity, MetaId, NodeId, wire};
 use tokio::runtime::Handle;
 
 use super::{Cluster, DEADLINE, Machine, PROFILES, Role, disks, network};
@@ -29,6 +29,9 @@ pub(crate) const GRACE: &str = "protect grace 20s --yes";
 /// A node cuts a small disk into small segments. With these, the light load often needs new segments, and meets full disks.
 const FIRST_CAPACITY: &str = "32MiB";
 const CAPACITY: &str = "1GiB";
+/// With these values, disks become out and followers need snapshots within the time of a long fault.
+const META_SETTINGS: &str = "[meta]\ndown_after_ms = 6000\nout_after_ms = 15000\nsnapshot_every_entries = 300\nlog_entries_kept = 100";
+const GATEWAY_SETTINGS: &str = "[https]\ncertificate = 'viewer-https.crt'\nkey = 'viewer-https.key'";
 
 /// The id of a tenant's access key.
 pub(crate) fn access_key(tenant: &str) -> String {
@@ -72,7 +75,8 @@ impl Cluster {
                 machines.push(machine);
             }
         }
-        let authority = Authority::init(&dir.join("ca"))?;
+        let metas = machines.iter().filter(|machine| machine.role == Role::Meta);
+        let installer = Installer::create(dir, metas.map(Machine::address).collect())?;
         let (operator, leader) = Default::default();
         Ok(Self {
             dir: dir.to_owned(),
@@ -81,7 +85,7 @@ impl Cluster {
             is_isolated,
             journal,
             runtime,
-            authority,
+            installer,
             operator,
             leader,
         })
@@ -110,15 +114,10 @@ impl Cluster {
     pub(crate) fn found(&self) -> anyhow::Result<()> {
         let metas: Vec<&Machine> = self.of(Role::Meta).take(METAS).collect();
         metas.iter().copied().chain(self.of(Role::Node)).try_for_each(|machine| self.commission(machine))?;
-        for (name, identity, rest) in [
-            ("operator", "operator/alice".to_owned(), "[s3]\nsealing_key = \"sealing.key\"\n"),
-            (GUEST, format!("tenant/{GUEST}"), ""),
-        ] {
-            let tenant = if name == GUEST { GUEST } else { TENANT };
-            let tls = tls_section("certs", &self.issue(&identity.parse()?, VALIDITY)?);
-            let text = format!("metas = {:?}\ntenant = {tenant:?}\n{tls}{rest}", self.meta_addresses());
-            fs::write(self.dir.join(format!("{name}.toml")), text)?;
-        }
+        self.installer.client(format!("{GUEST}.toml"), &format!("tenant/{GUEST}").parse()?, GUEST)?;
+        self.installer.client("operator.toml", &"operator/alice".parse()?, TENANT)?;
+        let operator = self.dir.join("operator.toml");
+        fs::write(&operator, fs::read_to_string(&operator)? + "[s3]\nsealing_key = 'sealing.key'\n")?;
         // Released gateways read only the first format of the file.
         let is_released = self.dir.join("released/cadole-s3").exists();
         self.clusterctl(if is_released {
@@ -137,10 +136,7 @@ impl Cluster {
             Ok(())
         })?;
         for node in self.of(Role::Node) {
-            let config = node.home.join("config.toml");
-            node.restart(|| {
-                Ok(fs::write(&config, fs::read_to_string(&config)?.replace(FIRST_CAPACITY, CAPACITY))?)
-            })?;
+            node.restart(|| node.daemon.set(&format!("node.disk.capacity = {CAPACITY:?}")))?;
         }
         self.wait_until_whole()?;
         self.create_profile(PROFILES[0])?;
@@ -171,48 +167,38 @@ impl Cluster {
 
     /// Gives a machine its certificate and its configuration, and starts its daemon.
     pub(crate) fn commission(&self, machine: &Machine) -> anyhow::Result<()> {
-        let tls = tls_section("../certs", &self.issue(&machine.identity()?, VALIDITY)?);
-        let (id, listen, metas) = (machine.id(), machine.address(), self.meta_addresses());
-        let text = match machine.role {
-            // With these values, disks become out and followers need snapshots within the time of a long fault.
-            Role::Meta => format!(
-                "[meta]\nid = {id}\nlisten = {listen:?}\ndata = \"data\"\ndown_after_ms = 6000\nout_after_ms = 15000\n\
-                 snapshot_every_entries = 300\nlog_entries_kept = 100\n"
-            ),
+        let (id, address) = (machine.id(), machine.address());
+        match machine.role {
+            Role::Meta => self
+                .installer
+                .meta(&machine.name, &MetaServer { id: MetaId(id), address })?
+                .set(META_SETTINGS)?,
             Role::Node => {
-                let rack = (id - 1) / (NODES / RACKS) as u64 + 1;
-                let disk = |number| {
-                    format!(
-                        "[[node.disk]]\nname = \"disk-{number}\"\npath = \"disk-{number}\"\ncapacity = {FIRST_CAPACITY:?}\n"
-                    )
-                };
-                format!(
-                    "[node]\nid = {id}\nrack = \"rack-{rack}\"\nlisten = {listen:?}\nmetas = {metas:?}\ndata = \"data\"\n\
-                     only_mounted = {}\n{}",
-                    self.is_isolated,
-                    (0..DISKS).map(disk).collect::<String>()
-                )
+                let rack = format!("rack-{}", (id - 1) / (NODES / RACKS) as u64 + 1).parse()?;
+                let node = StorageNode { id: NodeId(id.try_into()?), rack, address };
+                let settings = format!(
+                    "[node]\nonly_mounted = {}\ndisk.capacity = {FIRST_CAPACITY:?}",
+                    self.is_isolated
+                );
+                self.installer.node(&node, DISKS.try_into()?)?.set(&settings)?;
             }
             Role::Gateway => {
                 let names = std::slice::from_ref(&machine.ip);
-                self.authority.issue(&"viewer/https".parse()?, VALIDITY, names)?.write(&machine.home)?;
-                format!(
-                    "listen = {listen:?}\nmetas = {metas:?}\nprofile = {:?}\nsealing_key = \"../sealing.key\"\n\
-                     [https]\ncertificate = \"viewer-https.crt\"\nkey = \"viewer-https.key\"\n",
-                    PROFILES[0]
-                )
+                self.installer
+                    .authority()
+                    .issue(&"viewer/https".parse()?, VALIDITY, names)?
+                    .write(&machine.home)?;
+                let gateway = S3Gateway { name: machine.name.clone(), address };
+                self.installer.gateway(&gateway, PROFILES[0], "../sealing.key")?.set(GATEWAY_SETTINGS)?;
             }
-        };
-        fs::write(machine.home.join("config.toml"), text + &tls)?;
+        }
         machine.set_in_service(true);
         machine.start()
     }
 
     /// Issues a certificate, whose files replace the holder's earlier ones.
     pub(crate) fn issue(&self, identity: &Identity, validity: Duration) -> anyhow::Result<CredentialPaths> {
-        let certs = self.dir.join("certs");
-        fs::create_dir_all(&certs)?;
-        Ok(self.authority.issue(identity, validity, &[])?.write(&certs)?)
+        self.installer.issue(identity, validity)
     }
 
     /// Connects a new client of the library.
@@ -251,10 +237,4 @@ fn profile(name: &str) -> wire::CreateProfile {
         slots_per_disk: 16,
         ..Default::default()
     }
-}
-
-/// The section `[tls]` of a configuration that finds these files in the directory `dir`.
-fn tls_section(dir: &str, paths: &CredentialPaths) -> String {
-    let name = paths.key.file_stem().unwrap_or_default().display();
-    format!("[tls]\nca = \"{dir}/ca.crt\"\ncertificate = \"{dir}/{name}.crt\"\nkey = \"{dir}/{name}.key\"\n")
 }

@@ -160,7 +160,7 @@ impl Injection<'_> {
         self.each(|meta| meta.volumes.iter().try_for_each(Volume::format))?;
         self.victims[1..].iter().try_for_each(|meta| meta.start())?;
         cluster.operate(&format!(
-            "meta restore backups --key-file backup.key --server {}/config.toml --yes",
+            "meta restore backups --key-file backup.key --server {}/meta.toml --yes",
             first.name
         ))?;
         first.start()?;

@@ -32,12 +32,12 @@ impl Gateways {
         for file in ["s3.toml", "sealing.key"] {
             fs::copy(cluster.path().join("s3-1").join(file), home.join(file)).expect("copied");
         }
+        let daemon = cluster.daemon("s3-2");
+        daemon.set(&format!("listen = {second:?}")).expect("set");
         // The API for the portal has an address of its own.
-        let with_own_address = |line: &str| match line.strip_prefix("listen = ") {
-            Some(address) if !address.contains(first) => format!("listen = {:?}\n", free_address()),
-            _ => line.replace(first, &second) + "\n",
-        };
-        cluster.configure("s3-2", |text| text.lines().map(with_own_address).collect());
+        if launcher::read_toml(&daemon.config()).expect("a configuration").contains_key("portal") {
+            daemon.set(&format!("portal.listen = {:?}", free_address())).expect("set");
+        }
         cluster.spawn_as("s3-1", released);
         cluster.spawn("s3-2");
         for address in [first, &second] {

@@ -59,10 +59,10 @@ impl Mixed {
         let released = versions.iter().map(|version| version.programs(cluster.path()).join("cadoled"));
         let programs: Vec<PathBuf> = released.chain([program::path("cadoled")]).collect();
         for (name, program) in cluster.names("metas").iter().zip(&programs) {
-            let often = format!("every_entries = {SNAPSHOT_ENTRIES}");
-            cluster.configure(name, |text| {
-                text.replace("every_entries = 20000", &often).replace("kept = 20000", "kept = 0")
-            });
+            cluster.set(
+                name,
+                &format!("[meta]\nsnapshot_every_entries = {SNAPSHOT_ENTRIES}\nlog_entries_kept = 0"),
+            );
             cluster.spawn_as(name, program);
         }
         for (name, program) in cluster.names("nodes").iter().zip(programs.iter().cycle()) {

@@ -92,7 +92,7 @@ async fn grow(cluster: &TestCluster) -> Vec<String> {
     let mut daemons = cluster.metas_and_nodes();
     // The fill level of the disks must not depend on the other files of the machine.
     cluster.limit_disks("2GiB");
-    for id in 7..=12_u64 {
+    for id in 7..=12_u32 {
         cluster.add_node(id, &format!("rack-{}", id.div_ceil(2)));
         daemons.push(format!("node-{id}"));
     }

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use cadoled::dev::Layout;
 use client::Cluster;
+use launcher::Layout;
 use os::Host;
 use proto::MetaId;
 use tests::released::Released;

@@ -1,4 +1,4 @@
-//! The processes of a development cluster, identified by their pid files.
+//! The processes of a cluster, identified by their pid files.
 //!
 //! A pid file holds the process id and the start time of the process. A signal is therefore never sent to another
 //! process that later got the same id.
@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{portal, vault};
+use crate::settings::merge;
+use crate::{read_toml, write_toml};
 
 /// Longest time that a daemon may take for a clean stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -26,17 +27,11 @@ const DAEMONS: usize = 8;
 const THREADS: &str = "TOKIO_WORKER_THREADS";
 
 /// Prefix of the names of S3 gateways.
-pub(super) const GATEWAY: &str = "s3";
-
-/// The gateway's program, in the same directory as `cadoled`.
-pub(super) fn gateway_beside(cadoled: &Path) -> PathBuf {
-    cadoled.with_file_name("cadole-s3")
-}
-
-/// The portal's program, in the same directory as `cadoled`.
-pub(super) fn portal_beside(cadoled: &Path) -> PathBuf {
-    cadoled.with_file_name("cadole-portal")
-}
+const GATEWAY: &str = "s3";
+/// The name of the portal.
+pub const PORTAL: &str = "portal";
+/// The name of a vault's puller. The vault's directory lies in that of its source.
+pub const PULLER: &str = "puller";
 
 /// One daemon of the cluster.
 #[derive(Clone, Debug)]
@@ -61,8 +56,24 @@ impl Daemon {
         self.home.join("log")
     }
 
+    /// The configuration file of the daemon.
+    pub fn config(&self) -> PathBuf {
+        self.home.join(self.role()).with_extension("toml")
+    }
+
+    /// Sets the keys of this TOML text in the configuration. `node.disk.KEY` sets a key of each disk.
+    ///
+    /// # Errors
+    ///
+    /// When the text is not TOML, or the file cannot be changed.
+    pub fn set(&self, settings: &str) -> anyhow::Result<()> {
+        let mut config = read_toml(&self.config())?;
+        merge(&mut config, &settings.parse()?);
+        write_toml(&self.config(), &config)
+    }
+
     /// The last line of the log and the log's path, for the message about a daemon that has not started.
-    pub(super) fn end_of_log(&self) -> String {
+    pub fn end_of_log(&self) -> String {
         let text = fs::read_to_string(self.log()).unwrap_or_default();
         let last = text.lines().last().unwrap_or("(its log is empty)");
         format!("{last}\nits log: {}", self.log().display())
@@ -99,22 +110,14 @@ impl Daemon {
             return Ok(None);
         }
         let mut command = self.command(program);
-        let log = File::options().append(true).create(true).open(self.log());
-        let log = log.with_context(|| format!("cannot write {}", self.log().display()))?;
         let threads = env::var(THREADS).unwrap_or_else(|_| {
             // All bytes pass the gateway, which hashes a stream on one thread while it sends it on another.
             let sharers = if self.name.starts_with(GATEWAY) { 1 } else { DAEMONS };
             available_parallelism().map_or(1, |processors| processors.get().div_ceil(sharers)).to_string()
         });
         adapt(command.env(THREADS, threads));
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            // Ctrl-C in the terminal must reach only the supervisor.
-            .process_group(0)
-            .spawn()
-            .with_context(|| format!("cannot start {}", command.get_program().display()))?;
+        // Ctrl-C in the terminal must reach only the supervisor.
+        let child = self.spawn(command.process_group(0))?;
         let pid = child.id();
         let Some(started) = started_at(pid) else {
             bail!("{} ended at its start: {}", self.name, self.end_of_log());
@@ -123,17 +126,37 @@ impl Daemon {
         Ok(Some(child))
     }
 
-    fn command(&self, cadoled: &Path) -> Command {
-        let role = self.name.split('-').next().unwrap_or_default();
-        let (program, role_argument) = match role {
-            vault::PULLER => return vault::puller(cadoled, &self.home),
-            GATEWAY => (gateway_beside(cadoled), None),
-            portal::NAME => (portal_beside(cadoled), None),
-            _ => (cadoled.to_owned(), Some(role)),
+    /// The command that runs the daemon, with `cadoled` or with the program beside it.
+    pub fn command(&self, cadoled: &Path) -> Command {
+        let (program, words, config) = match self.role() {
+            GATEWAY => (cadoled.with_file_name("cadole-s3"), vec![], self.config()),
+            PORTAL => (cadoled.with_file_name("cadole-portal"), vec![], self.config()),
+            PULLER => (
+                cadoled.with_file_name("clusterctl"),
+                vec!["vault".into(), "pull".into(), "--from".into(), self.home.join("../../reader.toml")],
+                self.home.with_file_name("importer.toml"),
+            ),
+            role => (cadoled.to_owned(), vec![role.into()], self.config()),
         };
         let mut command = Command::new(program);
-        command.args(role_argument).arg("--config").arg(self.home.join(role).with_extension("toml"));
+        command.args(words).arg("--config").arg(config);
         command
+    }
+
+    /// Runs a command that appends to the daemon's log. It writes no pid file, so the caller has to end the process.
+    ///
+    /// # Errors
+    ///
+    /// When the process cannot be started.
+    pub fn spawn(&self, command: &mut Command) -> anyhow::Result<Child> {
+        let log = File::options().append(true).create(true).open(self.log());
+        let log = log.with_context(|| format!("cannot write {}", self.log().display()))?;
+        let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn();
+        child.with_context(|| format!("cannot start {}", command.get_program().display()))
+    }
+
+    fn role(&self) -> &str {
+        self.name.split('-').next().unwrap_or_default()
     }
 
     /// Kills the daemon with SIGKILL, and waits until it has released its files and ports.
@@ -175,6 +198,21 @@ impl Daemon {
         }
         Ok(())
     }
+}
+
+/// Stops all daemons. The metadata servers stop last, so that they still answer the others.
+///
+/// # Errors
+///
+/// When a process does not end. The others are stopped nevertheless.
+pub fn stop(daemons: &[Daemon]) -> anyhow::Result<()> {
+    let (metas, others): (Vec<_>, Vec<_>) = daemons.iter().partition(|daemon| daemon.role() == "meta");
+    let mut outcome = Ok(());
+    for group in [others, metas] {
+        group.iter().for_each(|daemon| daemon.signal(Signal::TERM));
+        outcome = group.iter().map(|daemon| daemon.stop()).fold(outcome, Result::and);
+    }
+    outcome
 }
 
 /// The start time of a process in the kernel's own unit. `None` if the process does not run.

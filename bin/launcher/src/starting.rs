@@ -1,4 +1,4 @@
-//! `cadoled dev start` waits for the notice with which a daemon tells its service manager that it serves: see sd_notify(3).
+//! Waits for the notice with which a daemon tells its service manager that it serves: see sd_notify(3).
 
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
@@ -7,15 +7,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 
-use super::Daemon;
+use crate::Daemon;
 
 /// Longest time that the daemons may take for their start.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The time between two looks whether a starting daemon has ended.
 const POLL: Duration = Duration::from_millis(20);
 
-/// Starts the daemons that are not running, and waits until each of them serves. The error names all that do not.
-pub(super) fn start(daemons: &[Daemon], program: &Path) -> anyhow::Result<()> {
+/// Starts the daemons that are not running, and waits until each of them serves.
+///
+/// # Errors
+///
+/// When daemons do not serve. The error names all of them.
+pub fn start(daemons: &[Daemon], program: &Path) -> anyhow::Result<()> {
     // The cluster's directory may be too deep for the address of a socket.
     let sockets = tempfile::tempdir().context("cannot make a temporary directory")?;
     let deadline = Instant::now() + TIMEOUT;

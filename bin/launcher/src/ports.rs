@@ -27,6 +27,15 @@ pub fn free(base: u16, count: u32) -> anyhow::Result<Vec<u16>> {
     if base == 0 { any(count) } else { row(base, count) }
 }
 
+/// Returns a loopback address whose port is free.
+///
+/// # Errors
+///
+/// When no port is free.
+pub fn free_address() -> anyhow::Result<String> {
+    Ok(format!("127.0.0.1:{}", any(1)?.first().context("no port is free")?))
+}
+
 /// Keeps each port open until all are found, so that none is chosen twice.
 fn row(base: u16, count: u32) -> anyhow::Result<Vec<u16>> {
     let mut held = Vec::new();

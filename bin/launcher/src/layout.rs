@@ -1,32 +1,19 @@
-//! The daemons of a development cluster and the places of their files.
-//!
-//! ```text
-//! DIR/
-//!   cluster.toml       the layout: read again by the next start
-//!   clusterctl.toml    for clusterctl, as operator
-//!   ca/  certs/
-//!   meta-1/  meta.toml  data/  log  pid
-//!   node-1/  node.toml  data/  disk-0/  disk-1/  log  pid
-//! ```
+//! The list of a cluster's daemons, and the creation of a cluster on loopback.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use daemon::config::{Log, Monitor, parse};
+use daemon::config::parse;
 use os::CredentialPaths;
-use os::ca::Authority;
 use proto::{Identity, Label, MetaId, NodeId};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use toml::toml;
 
-use crate::ca::issue_into;
-use crate::config::{Config, Disk, Meta, Network, Node, Power};
-use crate::dev::ports;
+use crate::installer::credentials;
+use crate::{Daemon, Installer, PORTAL, PULLER, TENANT, ports, read_toml, write_toml};
 
-/// The name in the operator certificate of the development cluster.
-const OPERATOR: &str = "developer";
-pub(super) const CERTIFICATE_DAYS: u32 = 3650;
+const FILE: &str = "cluster.toml";
 
 /// The size and settings of a new development cluster.
 #[derive(Clone, Debug)]
@@ -51,8 +38,8 @@ pub struct Shape {
     pub snapshot_every_entries: u64,
 }
 
-/// A cluster on loopback.
-#[derive(Clone, Debug, Deserialize, Serialize)]
+/// The daemons of a cluster.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Layout {
     /// Metadata servers.
@@ -103,7 +90,12 @@ impl Layout {
     ///
     /// When files cannot be read or written, or no ports are free.
     pub fn open_or_make(dir: &Path, shape: &Shape) -> anyhow::Result<Self> {
-        if dir.join("cluster.toml").exists() { Self::open(dir) } else { Self::make(dir, shape) }
+        if Self::exists(dir) { Self::open(dir) } else { Self::make(dir, shape) }
+    }
+
+    /// Returns true if `dir` contains a cluster.
+    pub fn exists(dir: &Path) -> bool {
+        dir.join(FILE).exists()
     }
 
     /// Opens the cluster in `dir`.
@@ -112,7 +104,7 @@ impl Layout {
     ///
     /// When `dir` contains no cluster.
     pub fn open(dir: &Path) -> anyhow::Result<Self> {
-        let file = dir.join("cluster.toml");
+        let file = dir.join(FILE);
         let text = fs::read_to_string(&file).with_context(|| {
             format!("{} has no development cluster: start one with `cadoled dev`", dir.display())
         })?;
@@ -157,7 +149,7 @@ impl Layout {
 
     /// The certificate and key of the cluster's operator.
     pub fn operator(dir: &Path) -> CredentialPaths {
-        paths(dir, &format!("operator-{OPERATOR}"))
+        credentials(dir, &operator())
     }
 
     /// The configuration file of `clusterctl`.
@@ -184,39 +176,39 @@ impl Layout {
     }
 
     fn write(&self, dir: &Path, shape: &Shape) -> anyhow::Result<()> {
-        let authority = Authority::init(&dir.join("ca"))?;
-        let certs = dir.join("certs");
-        fs::create_dir_all(&certs)?;
-        let issue =
-            |identity: &Identity| issue_into(&authority, identity, CERTIFICATE_DAYS, &certs).map(|_| ());
-        issue(&Identity::Operator(OPERATOR.parse()?))?;
+        let installer = Installer::create(dir, self.meta_addresses())?;
+        let log = toml! { log = { level = (shape.log.as_str()) } };
         for meta in &self.metas {
-            issue(&Identity::Meta(meta.id))?;
-            let home = dir.join(format!("meta-{}", meta.id));
-            fs::create_dir_all(&home)?;
-            write_toml(&home.join("meta.toml"), &meta_config(meta, shape)?)?;
+            let Shape { suspect_after_ms, down_after_ms, snapshot_every_entries: entries, .. } = shape;
+            installer.meta(&format!("meta-{}", meta.id), meta)?.set(&format!(
+                "{log}[meta]\nsuspect_after_ms = {suspect_after_ms}\ndown_after_ms = {down_after_ms}\n\
+                 snapshot_every_entries = {entries}\nlog_entries_kept = {entries}"
+            ))?;
         }
         for node in &self.nodes {
-            issue(&Identity::Node(node.id))?;
-            let home = dir.join(format!("node-{}", node.id));
-            let config = self.node_config(node, shape)?;
-            for disk in config.node.iter().flat_map(|node| &node.disks) {
-                fs::create_dir_all(home.join(&disk.path))?;
-            }
-            write_toml(&home.join("node.toml"), &config)?;
+            installer.node(node, shape.disks)?.set(&format!("{log}[node]\nsite = 'loopback'"))?;
         }
-        self.write_client(&Self::clusterctl_config(dir), Self::operator(Path::new("")))?;
+        installer.client("clusterctl.toml", &operator(), TENANT)?;
         // The layout is saved last, because it marks the directory as a complete cluster.
         self.save(dir)
     }
 
-    /// Writes a configuration of `clusterctl` with this certificate.
-    pub(super) fn write_client(&self, file: &Path, tls: CredentialPaths) -> anyhow::Result<()> {
-        write_toml(file, &Clusterctl { metas: self.meta_addresses(), tenant: super::TENANT.into(), tls })
+    /// The installer of further daemons and clients.
+    ///
+    /// # Errors
+    ///
+    /// When the authority cannot be opened.
+    pub fn installer(&self, dir: &Path) -> anyhow::Result<Installer> {
+        Installer::open(dir, self.meta_addresses())
     }
 
-    pub(super) fn save(&self, dir: &Path) -> anyhow::Result<()> {
-        write_toml(&dir.join("cluster.toml"), self)
+    /// Stores the layout.
+    ///
+    /// # Errors
+    ///
+    /// When the file cannot be written.
+    pub fn save(&self, dir: &Path) -> anyhow::Result<()> {
+        write_toml(&dir.join(FILE), self)
     }
 
     /// The number of disks in the configurations of all storage nodes.
@@ -227,84 +219,35 @@ impl Layout {
     pub fn disks(&self, dir: &Path) -> anyhow::Result<usize> {
         let mut disks = 0;
         for node in &self.nodes {
-            let config = Config::read(&dir.join(format!("node-{}", node.id)).join("node.toml"))?;
-            disks += config.node.map_or(0, |node| node.disks.len());
+            let config = read_toml(&Daemon::new(dir, &format!("node-{}", node.id)).config())?;
+            disks += config.get("node").and_then(|node| node.get("disk")?.as_array()).map_or(0, Vec::len);
         }
         Ok(disks)
     }
+}
 
-    fn node_config(&self, node: &StorageNode, shape: &Shape) -> anyhow::Result<Config> {
-        let disk = |i: u32| {
-            anyhow::Ok(Disk {
-                name: format!("disk-{i}").parse()?,
-                path: PathBuf::from(format!("disk-{i}")),
-                capacity: None,
-            })
-        };
-        Ok(Config {
-            tls: paths("..", &format!("node-{}", node.id)),
-            log: Log { level: shape.log.clone(), ..Log::default() },
-            network: Network::default(),
-            monitor: Monitor::default(),
-            power: Power::default(),
-            meta: None,
-            node: Some(Node {
-                site: "loopback".parse()?,
-                only_mounted: false,
-                disks: (0..shape.disks).map(disk).collect::<anyhow::Result<_>>()?,
-                ..with_defaults(&format!(
-                    "id = {}\nrack = \"{}\"\nlisten = {:?}\nmetas = {:?}\ndata = \"data\"",
-                    node.id,
-                    node.rack,
-                    node.address,
-                    self.meta_addresses()
-                ))?
-            }),
-        })
+/// The daemons of the cluster in `dir` that these names select: those of [`Layout::select`], `portal` and `puller`.
+///
+/// # Errors
+///
+/// When `dir` contains no cluster, or a name selects no daemon.
+pub fn select(dir: &Path, names: &[String]) -> anyhow::Result<Vec<Daemon>> {
+    let layout = Layout::open(dir)?;
+    let mut daemons = Vec::new();
+    for name in names {
+        // The layout does not list these daemons.
+        let mut extras = vec![PULLER, PORTAL];
+        extras.retain(|extra| [extra, "all"].contains(&name.as_str()) && dir.join(extra).exists());
+        daemons.extend(extras.iter().map(|extra| Daemon::new(dir, extra)));
+        if extras.contains(&name.as_str()) {
+            continue;
+        }
+        daemons.extend(layout.select(name)?.iter().map(|name| Daemon::new(dir, name)));
     }
+    Ok(daemons)
 }
 
-/// The configuration file of `clusterctl`.
-#[derive(Serialize)]
-struct Clusterctl {
-    metas: Vec<String>,
-    tenant: String,
-    tls: CredentialPaths,
-}
-
-fn meta_config(meta: &MetaServer, shape: &Shape) -> anyhow::Result<Config> {
-    Ok(Config {
-        tls: paths("..", &format!("meta-{}", meta.id)),
-        log: Log { level: shape.log.clone(), ..Log::default() },
-        network: Network::default(),
-        monitor: Monitor::default(),
-        power: Power::default(),
-        meta: Some(Meta {
-            suspect_after_ms: shape.suspect_after_ms,
-            down_after_ms: shape.down_after_ms,
-            snapshot_every_entries: shape.snapshot_every_entries,
-            log_entries_kept: shape.snapshot_every_entries,
-            ..with_defaults(&format!("id = {}\nlisten = {:?}\ndata = \"data\"", meta.id, meta.address))?
-        }),
-        node: None,
-    })
-}
-
-/// Builds a section of a configuration file from these keys. The other keys get their defaults.
-fn with_defaults<T: DeserializeOwned>(keys: &str) -> anyhow::Result<T> {
-    parse(keys).map_err(anyhow::Error::msg)
-}
-
-pub(super) fn paths(dir: impl AsRef<Path>, name: &str) -> CredentialPaths {
-    let dir = dir.as_ref();
-    CredentialPaths {
-        ca: dir.join("ca/ca.crt"),
-        certificate: dir.join(format!("certs/{name}.crt")),
-        key: dir.join(format!("certs/{name}.key")),
-    }
-}
-
-pub(super) fn write_toml(file: &Path, value: &impl Serialize) -> anyhow::Result<()> {
-    let text = toml::to_string_pretty(value).context("cannot write TOML")?;
-    Ok(os::ca::replace(file, text.as_bytes(), 0o666)?)
+#[allow(clippy::expect_used, reason = "a constant that each test of a cluster parses")]
+fn operator() -> Identity {
+    Identity::Operator("developer".parse().expect("a valid name"))
 }
