@@ -95,7 +95,7 @@ impl<E: Env> Leader<E> {
         }
         let holder = self.known().checkpoints.holder(&call);
         if let Some(address) = holder {
-            return self.call_only(address, call, deadline).await;
+            return self.call_only(address, call, timeout).await;
         }
         let mut attempts = Attempts::default();
         let mut last: Option<(String, CallError)> = None;
@@ -191,8 +191,9 @@ impl<E: Env> Leader<E> {
     }
 
     /// Repeats a call that only the server at `address` can answer.
-    async fn call_only(&self, address: String, call: Call, deadline: Monotonic) -> Result<Reply, CallError> {
-        let (clock, rng) = (self.caller.env().clock(), self.caller.env().rng());
+    async fn call_only(&self, address: String, call: Call, timeout: Duration) -> Result<Reply, CallError> {
+        let clock = self.caller.env().clock();
+        let deadline = clock.now().after(timeout);
         let target = Target { address, expect: Expect::Role(Role::Meta) };
         let mut attempts = Attempts::default();
         loop {
@@ -202,9 +203,15 @@ impl<E: Env> Leader<E> {
                 Err(error) => error,
             };
             let next = attempts.after(&target.address, &error, 1);
-            let pause = BACK_OFF.jittered(attempts.pause(1).unwrap_or(0), rng);
+            let pause = BACK_OFF.jittered(attempts.pause(1).unwrap_or(0), self.caller.env().rng());
             if next == Next::GiveUp || pause >= deadline.since(clock.now()) {
-                return Err(error);
+                return Err(match error {
+                    // The last attempt had only a part of the time.
+                    CallError::TimedOut { address, call, .. } => {
+                        CallError::TimedOut { address, call, after: timeout }
+                    }
+                    error => error,
+                });
             }
             clock.sleep(pause).await;
         }

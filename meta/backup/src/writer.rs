@@ -20,7 +20,7 @@ pub struct Writer<E: Env> {
     ready: VecDeque<Bytes>,
     /// The question for the next page; `None` behind the last one.
     next: Option<wire::ReadBackup>,
-    is_lost: bool,
+    loss: Option<client::Error>,
 }
 
 impl<E: Env> Writer<E> {
@@ -43,7 +43,7 @@ impl<E: Env> Writer<E> {
         let ready = [preamble, frames.seal(Content::Head(head.clone()))?].into();
         let next =
             Some(wire::ReadBackup { index: head.index, after_index: head.after_index, ..Default::default() });
-        Ok(Self { admin, head, frames, ready, next, is_lost: false })
+        Ok(Self { admin, head, frames, ready, next, loss: None })
     }
 
     /// The state that the backup has.
@@ -51,15 +51,18 @@ impl<E: Env> Writer<E> {
         &self.head
     }
 
-    /// Returns true if a read has failed because the server has died, or no longer has the state of this backup. No other server has
+    /// The error of a read that has failed because the server has died, or no longer has the state of this backup. No other server has
     /// that state, but a new backup can succeed.
-    pub fn is_lost(&self) -> bool {
-        self.is_lost
+    pub fn loss(&self) -> Option<&client::Error> {
+        self.loss.as_ref()
     }
 
     async fn fetch(&mut self, read: wire::ReadBackup) -> Result<Bytes, Error> {
         let page = self.admin.read_backup(read.clone()).await;
-        self.is_lost = page.as_ref().is_err_and(|error| error.code() != Some(ErrorCode::Internal));
+        let is_loss = |error: &&client::Error| {
+            !matches!(error.code(), Some(ErrorCode::Internal | ErrorCode::Forbidden))
+        };
+        self.loss = page.as_ref().err().filter(is_loss).cloned();
         let page = page?;
         let behind_row = |row: &wire::SnapshotRow| wire::ReadBackup {
             after_table: row.table.clone(),

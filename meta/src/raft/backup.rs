@@ -110,7 +110,7 @@ impl<S: Kvs> Backups<S> {
         let (_, checkpoints) = &mut *self.current.lock().await;
         let checkpoint = checkpoints.iter_mut().find(|checkpoint| checkpoint.index == read.index);
         let checkpoint =
-            checkpoint.ok_or_else(|| gone("its server has restarted, or the reader has paused too long"))?;
+            checkpoint.ok_or_else(|| gone("the metadata server does not have its checkpoint"))?;
         checkpoint.last_read = now;
         Ok(wire::BackupPage { rows: rows(checkpoint.kv.clone(), read)?, entries: Vec::new() })
     }

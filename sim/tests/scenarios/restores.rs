@@ -284,7 +284,7 @@ fn a_full_backup_is_lost_with_its_server() {
             let mut writer = Writer::begin(admin.clone(), &world.stream("salt"), &key(), None).await.unwrap();
             leader_and_followers(cluster).0.process.kill(Death::Process, down);
             read_all(&mut writer).await.unwrap_err();
-            assert!(writer.is_lost());
+            assert!(writer.loss().is_some());
             let mut writer = Writer::begin(admin, &world.stream("salt"), &key(), None).await.unwrap();
             read_all(&mut writer).await.unwrap();
         });

@@ -220,13 +220,18 @@ async fn store(
     loop {
         let mut writer = Writer::begin(cluster.admin(), &OsRng::new(), key, previous).await?;
         let head = writer.head().clone();
-        match place.write(&Name::of(&head), &mut writer).await {
-            Err(error) if writer.is_lost() && attempts < ATTEMPTS_MAX => {
-                note(&format!("beginning a new backup, since this one was interrupted ({error:#})"));
-                attempts += 1;
-            }
-            written => return Ok((head, written?)),
+        let written = place.write(&Name::of(&head), &mut writer).await;
+        let Some(loss) = writer.loss() else { return Ok((head, written?)) };
+        if attempts == ATTEMPTS_MAX {
+            return Err(loss.clone()).context(format!(
+                "no backup is stored, since each of {attempts} attempts has lost its metadata server"
+            ));
         }
+        attempts += 1;
+        note(&format!(
+            "beginning a new backup (attempt {attempts} of {ATTEMPTS_MAX}), since the metadata server of the last attempt does \
+             not answer, or has lost the backup's state"
+        ));
     }
 }
 
