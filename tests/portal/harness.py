@@ -23,7 +23,7 @@ import boto3
 from botocore.config import Config
 
 sys.path.append(str(pathlib.Path(__file__).parents[1]))
-from launcher import DEADLINE_S, Processes, eventually
+from processes import DEADLINE_S, Processes, eventually
 from signing import SigningKey
 
 PORTAL = "https://127.0.0.1:8443"

@@ -31,7 +31,7 @@ from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
 sys.path.append(str(pathlib.Path(__file__).parents[1]))
-from launcher import eventually
+from processes import eventually
 
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 ENDPOINT = os.environ["ENDPOINT"]

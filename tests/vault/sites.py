@@ -15,7 +15,7 @@ import time
 import unittest
 
 sys.path.append(str(pathlib.Path(__file__).parents[1]))
-from launcher import DEADLINE_S, Processes, eventually
+from processes import DEADLINE_S, Processes, eventually
 
 META, NODE, GATEWAY, SECOND_NODE = 7101, 7102, 7103, 7104
 TENANT = "dijon"

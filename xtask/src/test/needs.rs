@@ -36,7 +36,7 @@ const NEEDS: [(&str, Provide); 13] = [
 /// Cadole's own programs, with the tests that start them.
 const PROGRAMS: [(&str, &[&str]); 4] = [
     ("clusters campaigns::chaos", &run::INSTALLED),
-    ("clusters::{encryption,portal,released,vault}", &[run::LAUNCHER]),
+    ("clusters::{encryption,released,vault}", &[run::LAUNCHER]),
     ("campaigns::chaos", &[chaos::PROGRAM]),
     ("campaigns::simulator", &["cadole-sim"]),
 ];

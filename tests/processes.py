@@ -1,4 +1,4 @@
-"""Starts, watches and ends the processes of the Python tests."""
+"""Starts, watches and ends the background commands of the Python tests."""
 
 import socket
 import subprocess
