@@ -62,6 +62,17 @@ pub fn quoted(bytes: impl AsRef<[u8]>) -> String {
     text + "\""
 }
 
+/// Quotes an argument for a shell.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |c: char| {
+        c.is_alphanumeric() || matches!(c, '-' | '_' | '.' | '/' | ':' | ',' | '+' | '@' | '%' | '=')
+    };
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', "'\\''"))
+}
+
 /// Encodes each byte as two hexadecimal digits in lower case.
 pub fn hex(bytes: &[u8]) -> String {
     let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);

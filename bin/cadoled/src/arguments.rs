@@ -65,7 +65,7 @@ pub enum Command {
 /// The subcommands of `cadoled config`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Check a configuration file without starting anything.
+    /// Check the configuration file of a metadata server or a storage node, without starting anything.
     Check {
         /// The configuration file.
         file: PathBuf,

@@ -85,20 +85,11 @@ fn period_warning(what: &str, before: Option<Period>, period: Period) -> Option<
     Some(format!("{what} {change} {}{hint}", period.in_words()))
 }
 
-/// Quotes an argument for a shell.
-pub(crate) fn shell_word(text: &str) -> String {
-    let is_plain = |c: char| {
-        c.is_alphanumeric() || matches!(c, '-' | '_' | '.' | '/' | ':' | ',' | '+' | '@' | '%' | '=')
-    };
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', "'\\''"))
-}
-
 #[cfg(test)]
 mod tests {
     use std::process::Command;
+
+    use proto::text::shell_word;
 
     use super::*;
 

@@ -8,10 +8,10 @@ use cadole::ConfigError;
 use client::{Cluster, Tenant};
 use monitor::health::{Problem, certificate_problem, problems};
 use os::{Host, HostOptions};
+use proto::text::shell_word;
 use proto::{Identity, TenantName, wire};
 
 use crate::output::{self, Format};
-use crate::question::shell_word;
 
 /// After this time without an answer, the operator is told which servers are asked.
 const SILENT_MAX: Duration = Duration::from_secs(2);

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use daemon::config::parse;
+use daemon::config::{Log, parse};
 use os::CredentialPaths;
 use proto::{Identity, Label, MetaId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -88,7 +88,7 @@ impl Layout {
     ///
     /// # Errors
     ///
-    /// When files cannot be read or written, or no ports are free.
+    /// When files cannot be read or written, no ports are free, or the log filter is invalid.
     pub fn open_or_make(dir: &Path, shape: &Shape) -> anyhow::Result<Self> {
         if Self::exists(dir) { Self::open(dir) } else { Self::make(dir, shape) }
     }
@@ -158,6 +158,8 @@ impl Layout {
     }
 
     fn make(dir: &Path, shape: &Shape) -> anyhow::Result<Self> {
+        // With an invalid filter in its files, the cluster would never start.
+        daemon::logging::filter(&Log { level: shape.log.clone(), ..Log::default() })?;
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let count = shape.metas + shape.racks * shape.nodes_per_rack;
         let mut ports = ports::free(shape.base_port, count)?.into_iter();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Parser, ValueEnum, value_parser};
+use proto::text::shell_word;
 
 use crate::schedule::Kind;
 
@@ -132,7 +133,7 @@ impl Arguments {
         let from = release.as_ref().and_then(|folder| folder.file_name()?.to_str()).unwrap_or(CURRENT);
         let is_xtask = std::env::var("CARGO_PKG_NAME").is_ok_and(|name| name == "xtask");
         let (program, rounds) = (if is_xtask { "cargo xtask chaos" } else { "cadole-chaos" }, rounds.max(1));
-        let mut line = format!("{program} --seed {seed} --rounds {rounds} --from {}", quoted(from));
+        let mut line = format!("{program} --seed {seed} --rounds {rounds} --from {}", shell_word(from));
         let (made, omitted): (Vec<Kind>, _) =
             Kind::value_variants().iter().partition(|kind| kinds.contains(kind));
         if !self.only.is_empty() {
@@ -141,7 +142,7 @@ impl Arguments {
             line += &format!(" --without {}", Kind::list(&omitted));
         }
         if let Some(dir) = &self.programs {
-            line += &format!(" --programs {}", quoted(&dir.to_string_lossy()));
+            line += &format!(" --programs {}", shell_word(&dir.to_string_lossy()));
         }
         if self.rate != RATE_USUAL {
             line += &format!(" --rate {}", self.rate);
@@ -150,17 +151,11 @@ impl Arguments {
             line += " --loopback";
         }
         if !self.command.is_empty() {
-            let words: Vec<String> = self.command.iter().map(|word| quoted(word)).collect();
+            let words: Vec<String> = self.command.iter().map(|word| shell_word(word)).collect();
             line += &format!(" -- {}", words.join(" "));
         }
         Ok(line)
     }
-}
-
-/// A word for a POSIX shell.
-fn quoted(word: &str) -> String {
-    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]

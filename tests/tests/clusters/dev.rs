@@ -82,11 +82,22 @@ async fn a_started_daemon_serves() {
     assert!(cluster.runs("node-1"));
 }
 
-/// The printed commands for the vault work. A restart continues the copy, and does not undo a take-over.
+/// A refused log filter leaves no cluster behind, so the corrected command creates one.
+#[test]
+fn an_invalid_log_filter_creates_no_cluster() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut dev = Command::new(program::path("cadoled"));
+    dev.args(["dev", "--base-port=0", "--log", "meta=loud", "--dir"]).arg(dir.path());
+    program::run(&mut dev).failed_with(&["not a valid filter"]);
+    let files = fs::read_dir(dir.path()).expect("a directory").flatten().map(|file| file.file_name());
+    assert_eq!(Vec::from_iter(files), ["lock"]);
+}
+
+/// The printed commands for the vault work, also if the shell has to quote the directory. A restart continues the copy, and does not undo a take-over.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "nightly: starts two sites three times"]
 async fn the_commands_for_two_sites_work() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::Builder::new().prefix("it's a $dir").tempdir().expect("a directory");
     let (dir, flags) = (directory.path(), ["--vault", "--base-port=0", "--metas=1", "--nodes-per-rack=1"]);
     fs::write(dir.join("README.md"), "the content").expect("written");
     let shell = |dev: &Dev, script: &str| {

@@ -15,7 +15,7 @@ use proto::wire::AccessKey;
 use s3::KeyRing;
 use s3::keys::{self, Preset};
 
-use super::{BUCKET, PROFILE, TENANT, bootstrap};
+use super::{BUCKET, PROFILE, TENANT, bootstrap, word};
 
 /// The name of the gateway.
 const NAME: &str = "s3-1";
@@ -87,7 +87,7 @@ impl Access {
              \x20 . {}\n\
              \x20 aws --endpoint-url http://{} s3 cp README.md s3://{BUCKET}/\n\
              \x20 rclone copy docs cadole:{BUCKET}/docs\n\n",
-            self.variables.display(),
+            word(&self.variables),
             self.address
         )
     }

@@ -283,7 +283,7 @@ impl Supervisor {
             let log = Daemon::new(&self.dir, &name).log();
             let then = match self.restarts.ended(&name, status, Instant::now()) {
                 Some(pause) => format!("it failed ({status}), and restarts in {} s", pause.as_secs()),
-                None => format!("start it again: cadoled dev --dir {} start {name}", self.dir.display()),
+                None => format!("start it again: cadoled dev --dir {} start {name}", word(&self.dir)),
             };
             eprintln!("{name} has ended; its log: {}; {then}", log.display());
         }
@@ -391,11 +391,11 @@ impl Drop for Supervisor {
 
 fn commands(dir: &Path, paragraphs: &str) -> String {
     let programs = std::env::current_exe().ok().and_then(|cadoled| cadoled.parent().map(Path::to_path_buf));
-    let path = programs.map(|programs| format!(" PATH=\"{}:$PATH\"", programs.display())).unwrap_or_default();
+    let path = programs.map(|programs| format!(" PATH={}:\"$PATH\"", word(&programs))).unwrap_or_default();
     format!(
-        "the cluster is ready; its data is under {dir}\n\n\
+        "the cluster is ready; its data is under {place}\n\n\
          try, in another terminal:\n\
-         \x20 export CADOLE_CONFIG=\"{config}\"{path}\n\
+         \x20 export CADOLE_CONFIG={config}{path}\n\
          \x20 clusterctl status\n\
          \x20 clusterctl object put README.md {BUCKET}/README.md\n\
          \x20 clusterctl object explain {BUCKET}/README.md\n\
@@ -403,7 +403,13 @@ fn commands(dir: &Path, paragraphs: &str) -> String {
          \x20 clusterctl object get {BUCKET}/README.md -\n\
          \x20 cadoled dev --dir {dir} start rack-2\n\n\
          {paragraphs}Ctrl-C stops it.",
-        dir = dir.display(),
-        config = Layout::clusterctl_config(dir).display(),
+        place = dir.display(),
+        dir = word(dir),
+        config = word(&Layout::clusterctl_config(dir)),
     )
+}
+
+/// A path as one word of a shell.
+fn word(path: &Path) -> String {
+    proto::text::shell_word(&path.to_string_lossy())
 }

@@ -14,7 +14,7 @@ use anyhow::{Context, ensure};
 use launcher::{Layout, PULLER};
 use proto::wire::SitePhase;
 
-use super::{Access, BUCKET, TENANT, connect};
+use super::{Access, BUCKET, TENANT, connect, word};
 
 /// The directory of the vault of the cluster in `source`.
 pub(super) fn directory(source: &Path) -> PathBuf {
@@ -56,16 +56,16 @@ fn configure(dir: &Path, role: &str, name: &str) -> anyhow::Result<()> {
 pub(super) fn commands(source: &Path, gateway: &Access, follows: bool) -> String {
     let steps = if follows {
         format!(
-            "\x20 clusterctl object put README.md {BUCKET}/README.md\n\
-             \x20 clusterctl --config $VAULT/importer.toml vault pull --from $MAIN/reader.toml --once\n\
-             \x20 clusterctl --config $VAULT/clusterctl.toml vault status\n\
-             \x20 clusterctl --config $VAULT/clusterctl.toml vault drill --sealing-key $VAULT/s3-1/sealing.key\n\
-             \x20 clusterctl vault restore {BUCKET} --from $VAULT/reader.toml --into restored --yes\n\
-             \x20 cadoled dev --dir $MAIN kill all\n\
-             \x20 clusterctl --config $VAULT/clusterctl.toml vault take-over --yes\n"
+            "\x20 clusterctl object put README.md {BUCKET}/copied.md\n\
+             \x20 clusterctl --config \"$VAULT\"/importer.toml vault pull --from \"$MAIN\"/reader.toml --once\n\
+             \x20 clusterctl --config \"$VAULT\"/clusterctl.toml vault status\n\
+             \x20 clusterctl --config \"$VAULT\"/clusterctl.toml vault drill --sealing-key \"$VAULT\"/s3-1/sealing.key\n\
+             \x20 clusterctl vault restore {BUCKET} --from \"$VAULT\"/reader.toml --into restored --yes\n\
+             \x20 cadoled dev --dir \"$MAIN\" kill all\n\
+             \x20 clusterctl --config \"$VAULT\"/clusterctl.toml vault take-over --yes\n"
         )
     } else {
-        "  clusterctl --config $VAULT/clusterctl.toml vault status\n".to_owned()
+        "  clusterctl --config \"$VAULT\"/clusterctl.toml vault status\n".to_owned()
     };
     let state = if follows {
         "is its vault, and pulls every ten seconds"
@@ -74,13 +74,13 @@ pub(super) fn commands(source: &Path, gateway: &Access, follows: bool) -> String
     };
     format!(
         "a second site {state}; try, in the same terminal:\n\
-         \x20 MAIN=\"{}\"; VAULT=$MAIN/vault\n\
+         \x20 MAIN={}; VAULT=$MAIN/vault\n\
          {steps}\
-         \x20 clusterctl --config $VAULT/clusterctl.toml object get {BUCKET}/README.md -\n\n\
+         \x20 clusterctl --config \"$VAULT\"/clusterctl.toml object get {BUCKET}/copied.md -\n\n\
          after a take-over, its gateway accepts the same access key:\n\
-         \x20 . $VAULT/s3-1/env\n\
+         \x20 . \"$VAULT\"/s3-1/env\n\
          \x20 aws --endpoint-url http://{} s3 ls s3://{BUCKET}/\n\n",
-        source.display(),
+        word(source),
         gateway.address
     )
 }

@@ -9,11 +9,12 @@ use clap::error::ErrorKind;
 
 const PROGRAMS: [&str; 2] = ["cadoled", "clusterctl"];
 /// The crates whose messages operators see.
-const CRATES: [&str; 17] = [
+const CRATES: [&str; 18] = [
     "bin/cadole-s3",
     "bin/cadoled",
     "bin/clusterctl",
     "bin/daemon",
+    "bin/launcher",
     "client",
     "env",
     "import",
@@ -131,6 +132,10 @@ fn without_braces(text: &str) -> String {
 
 /// The text of a source file without its comments, with long strings in one line.
 fn strings_of(source: &str) -> String {
+    // The quotation marks around a shell variable do not end a command.
+    let mut pieces = source.split(r#"\"$"#);
+    let first = pieces.next().unwrap_or_default().to_owned();
+    let source = pieces.fold(first, |text, piece| text + "$" + &piece.replacen(r#"\""#, "", 1));
     let lines = source.lines().filter(|line| !line.trim_start().starts_with("//"));
     lines.fold(String::new(), |text, line| match text.strip_suffix('\\') {
         Some(text) => format!("{text}{}", line.trim_start()),

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use client::{Bucket, GetOptions, ListOptions, ObjectInfo};
 use indicatif::ProgressBar;
 use os::Host;
+use proto::text::shell_word;
 use proto::{ErrorCode, ObjectKey, printable};
 use serde_json::json;
 
@@ -20,7 +21,6 @@ use super::target::{FileTarget, file_for};
 use super::tree::below;
 use crate::output::{count, note, size, write};
 use crate::progress::bar;
-use crate::question::shell_word;
 use crate::{Session, code_of};
 
 /// The arguments of `object get`.

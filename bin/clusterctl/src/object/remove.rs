@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use bytes::Bytes;
 use client::{Bucket, DeleteError, ListOptions, ObjectInfo, Precondition};
 use os::Host;
+use proto::text::shell_word;
 use proto::{ObjectKey, Timestamp, Version, printable};
 use serde_json::{Value, json};
 
@@ -13,7 +14,7 @@ use super::many::{Outcome, Tally};
 use crate::Session;
 use crate::output::{Format, count, note, size};
 use crate::progress::{counter, spinner};
-use crate::question::{ask, shell_word};
+use crate::question::ask;
 
 /// Number of deletions at the same time. They share the flushes of the metadata servers.
 const JOBS: u32 = 32;

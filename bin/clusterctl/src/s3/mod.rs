@@ -11,6 +11,7 @@ use cadole::S3;
 use clap::{Args, Subcommand, ValueEnum};
 use os::rng::OsRng;
 use proto::limits::DAY_MS;
+use proto::text::shell_word;
 use proto::wire::change_request::Change;
 use proto::wire::{AccessKey, Grant, Right};
 use proto::{BucketName, Timestamp};
@@ -22,7 +23,6 @@ use crate::keys::file::KeyFile;
 use crate::keys::{encryption, sealing, tenant};
 use crate::output::{note, table};
 use crate::protect::approval::{self, Request, Submitted};
-use crate::question::shell_word;
 use crate::status::time;
 
 #[derive(Debug, Subcommand)]
