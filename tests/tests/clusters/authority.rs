@@ -11,11 +11,11 @@ use crate::backups::{lose_disks, start_empty};
 /// A cluster with a locked object, and with signatures of the old authority in its log and in its state.
 async fn start() -> TestCluster {
     let cluster = TestCluster::make(Shape { disks: 1, ..shape() }).await;
-    trust(&cluster, "certs/ca.crt", &["ca"]);
+    trust(&cluster, "trusted.crt", &["ca"]);
     let configs = cluster.metas_and_nodes().into_iter().map(|name| cluster.config_of(&name));
     for file in configs.chain([cluster.path().join("clusterctl.toml")]) {
         let text = fs::read_to_string(&file).expect("read");
-        fs::write(file, text.replace("ca/ca.crt", "certs/ca.crt")).expect("written");
+        fs::write(file, text.replace("ca/ca.crt", "trusted.crt")).expect("written");
     }
     cluster.launch().await;
     fs::write(cluster.path().join("original"), vec![7; 300_000]).expect("written");
@@ -24,6 +24,7 @@ async fn start() -> TestCluster {
     cluster.run("lock bucket files --mode compliance --for 2d --yes").ok();
     cluster.run("object put original files/locked").ok();
     fs::rename(cluster.ca(), cluster.path().join("old-ca")).expect("moved");
+    fs::remove_file(cluster.path().join("certs/ca.crt")).expect("removed");
     cluster.cadoled("ca init --dir ca").ok();
     cluster
 }
@@ -70,7 +71,7 @@ async fn a_lost_key_is_replaced_while_the_cluster_serves() {
         })
         .await;
     };
-    trust(&cluster, "certs/ca.crt", &["old-ca", "ca"]);
+    trust(&cluster, "trusted.crt", &["old-ca", "ca"]);
     for name in cluster.metas_and_nodes() {
         reload(&name, 1).await;
     }
@@ -89,7 +90,7 @@ async fn a_stolen_key_opens_nothing_afterwards() {
     cluster.run("meta lead 3").ok();
     cluster.kill("metas");
     cluster.kill("nodes");
-    trust(&cluster, "certs/ca.crt", &["ca"]);
+    trust(&cluster, "trusted.crt", &["ca"]);
     cluster.metas_and_nodes().iter().for_each(|name| issue(&cluster, name));
     issue(&cluster, "operator-developer");
     let others = ["meta-1", "meta-2"];

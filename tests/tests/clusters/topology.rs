@@ -42,6 +42,8 @@ async fn an_unreachable_node_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn racks_of_metadata_servers_and_new_labels_are_checked() {
     let cluster = TestCluster::make(small()).await;
+    // Without a limit, the sizes of the disks follow the free space of the machine, and a rebalance would find moves.
+    cluster.limit_disks("1GiB");
     for (name, rack) in [("meta-1", "rack-1"), ("meta-2", "rack-1"), ("meta-3", "rack-2")] {
         cluster.set(name, &format!("meta.rack = '{rack}'"));
     }
