@@ -42,6 +42,13 @@ async fn status(session: &Session) -> anyhow::Result<()> {
 async fn finalize(session: &Session, yes: bool) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
     let before = toward_newest(cluster.admin().upgrade().await?);
+    if let Some(unknown) = may_be_newer(&before) {
+        let text = format!(
+            "cannot tell whether an upgrade has begun, since the leader runs an older version than this program, and {} {}",
+            unknown.daemon, unknown.problem
+        );
+        bail!(Failure::new(ErrorCode::UpgradeNeeded, text));
+    }
     if before.level < before.newest_level {
         let unready = before.daemons.iter().filter(|daemon| !daemon.problem.is_empty());
         let unready: Vec<_> = unready.map(|daemon| format!("{} {}", daemon.daemon, daemon.problem)).collect();
@@ -75,6 +82,12 @@ fn toward_newest(mut reply: wire::GetUpgradeReply) -> wire::GetUpgradeReply {
         }
     }
     reply
+}
+
+/// A daemon of unknown version in a cluster that seems finalized at an older level. A new leader has not heard the nodes yet.
+fn may_be_newer(reply: &wire::GetUpgradeReply) -> Option<&wire::DaemonVersion> {
+    let seems_finalized = (reply.newest_level..Level::NEWEST.number()).contains(&reply.level);
+    reply.daemons.iter().find(|daemon| seems_finalized && daemon.level == 0)
 }
 
 fn to_json(reply: &wire::GetUpgradeReply) -> Value {
@@ -131,6 +144,18 @@ mod tests {
         assert!(text(&reply(1, "is old")).ends_with("level 1 (0.1.0); 1 of 1 daemons are not ready"));
         assert!(text(&reply(2, "")).ends_with("level 2 (0.2.0); there is nothing to finalize"));
         assert_eq!(to_json(&reply(1, "is old"))["daemons"][0]["ready"], json!(false));
+    }
+
+    /// Only an older leader can mistake an upgrade for a finalized one, and only if it lacks the version of a daemon.
+    #[test]
+    fn an_unheard_daemon_may_be_newer() {
+        let is_open = |level, newest_level, of_node| {
+            let daemons = vec![wire::DaemonVersion { level: of_node, ..Default::default() }];
+            may_be_newer(&wire::GetUpgradeReply { level, newest_level, daemons }).is_some()
+        };
+        let newest = Level::NEWEST.number();
+        assert!(is_open(2, 2, 0));
+        assert!(!is_open(2, 2, 2) && !is_open(1, 2, 0) && !is_open(newest, newest, 0));
     }
 
     /// An upgrade has begun, and the leader still runs the version whose level the cluster has.
