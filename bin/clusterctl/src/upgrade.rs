@@ -100,7 +100,7 @@ fn to_json(reply: &wire::GetUpgradeReply) -> Value {
     };
     json!({
         "level": reply.level, "newest_level": reply.newest_level,
-        "finalized": reply.level >= reply.newest_level,
+        "finalized": reply.level >= reply.newest_level && may_be_newer(reply).is_none(),
         "daemons": reply.daemons.iter().map(daemon).collect::<Value>(),
     })
 }
@@ -118,6 +118,9 @@ fn text(reply: &wire::GetUpgradeReply) -> String {
     };
     let waiting = reply.daemons.iter().filter(|daemon| !daemon.problem.is_empty()).count();
     let next = match waiting {
+        _ if may_be_newer(reply).is_some() => {
+            "a daemon of unknown version may already run a newer one".to_owned()
+        }
         _ if reply.level >= reply.newest_level => "there is nothing to finalize".to_owned(),
         0 => "every daemon is ready\nnext: clusterctl upgrade finalize".to_owned(),
         _ => format!("{waiting} of {} daemons are not ready", reply.daemons.len()),
@@ -151,7 +154,11 @@ mod tests {
     fn an_unheard_daemon_may_be_newer() {
         let is_open = |level, newest_level, of_node| {
             let daemons = vec![wire::DaemonVersion { level: of_node, ..Default::default() }];
-            may_be_newer(&wire::GetUpgradeReply { level, newest_level, daemons }).is_some()
+            let reply = wire::GetUpgradeReply { level, newest_level, daemons };
+            let is_open = may_be_newer(&reply).is_some();
+            assert_eq!(text(&reply).ends_with("may already run a newer one"), is_open);
+            assert_eq!(to_json(&reply)["finalized"], level == newest_level && !is_open);
+            is_open
         };
         let newest = Level::NEWEST.number();
         assert!(is_open(2, 2, 0));
