@@ -38,8 +38,8 @@ enum Addition {
     Meta { id: u64, address: String },
     /// A storage node.
     Node { id: u32, address: String, rack: Label, disks: u32 },
-    /// A storage node with the settings of node 1. By default, it listens on a free port of loopback.
-    Twin { id: u32, rack: Label, address: Option<String> },
+    /// A storage node with the settings of node 1. It listens on a free port of loopback.
+    Twin { id: u32, rack: Label },
     /// An S3 gateway.
     Gateway { name: String, address: String, profile: String, sealing_key: String },
 }
@@ -72,8 +72,8 @@ fn add(dir: &Path, addition: Addition) -> anyhow::Result<()> {
             installer.node(&node, disks)?;
             layout.nodes.push(node);
         }
-        Addition::Twin { id, rack, address } => {
-            let address = address.map_or_else(ports::free_address, Ok)?;
+        Addition::Twin { id, rack } => {
+            let address = ports::free_address()?;
             installer.twin(&Identity::Node(NodeId(id)), &address)?.set(&format!("node.rack = '{rack}'"))?;
             layout.nodes.push(StorageNode { id: NodeId(id), rack, address });
         }

@@ -332,6 +332,7 @@ async fn a_backup_outlives_the_leader() {
         let files = || fs::read_dir(&place).expect("a directory").count();
         let said = std::thread::scope(|scope| {
             let backup = scope.spawn(|| cluster.run(&format!("meta backup backups-{round} --key-file key")));
+            // The temporary file appears after the backup has begun, and before its first page is read.
             while files() == 0 && !backup.is_finished() {
                 std::thread::sleep(std::time::Duration::from_millis(1));
             }
