@@ -11,6 +11,7 @@
 //! | 2 | 0.2.0 | levels themselves, removal of buckets and tenants, S3 properties, packs of small shards, protection, growth of profiles |
 //! | 3 | 0.3.0 | checks of gateways' decisions in `apply`, rate limits of tenants, bounded audit of tenants' settings, recovery from attacks and wrong clocks, shared entries of the log, vaults, keys of tenants, the portal |
 //! | 4 | 0.4.0 | restores that keep object lock and versioning together, bounds on settings, markers and uploads, counted extensions of locks, widely spread groups, confirmed labels, changes of profiles, times of arrival, restores of a prefix, further guards of vaults, tombstones of tenants, maintenance and limits of nodes, histories of disks, quotas for long puts, public access, the right to delete versions, undeletes and settings in the portal, recoding |
+//! | 5 | 0.5.0 | nothing yet: new formats and rules of `apply` belong here |
 
 use std::fmt;
 
@@ -72,7 +73,7 @@ impl Level {
     /// The first level at which stored data changes its erasure code.
     pub const RECODING: Self = Self(4);
     /// The newest level that this software knows.
-    pub const NEWEST: Self = Self(4);
+    pub const NEWEST: Self = Self(5);
 
     /// The level in a message or row. 0 means the first level, from before levels existed.
     pub const fn from_wire(number: u32) -> Self {
@@ -91,6 +92,7 @@ impl Level {
             2 => Some("0.2.0"),
             3 => Some("0.3.0"),
             4 => Some("0.4.0"),
+            5 => Some("0.5.0"),
             _ => None,
         }
     }

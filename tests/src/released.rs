@@ -33,7 +33,7 @@ use crate::TestCluster;
 const VARIABLE: &str = "CADOLE_RELEASED";
 
 /// The released commit of each level before the newest one.
-const COMMITS: [&str; Level::NEWEST.number() as usize - 1] = ["b45fa34", "e8af7bb", "1494415"];
+const COMMITS: [&str; Level::NEWEST.number() as usize - 1] = ["b45fa34", "e8af7bb", "1494415", "44b9f75"];
 
 /// A released version.
 #[derive(Debug)]
