@@ -1,4 +1,8 @@
 //! The free space of the file systems that a daemon needs besides its disks.
+//!
+//! The cluster judges these file systems by the share that is used: it purges deleted objects early at 80 %, and reports a problem at
+//! 85 %. That suits a server. A development cluster shares the disk of a workstation, which may be 96 % full and still have ample
+//! room. Its daemons have the variable [`SHARED`], and then leave most of the other files out of the size.
 
 use std::fs;
 use std::os::fd::AsFd;
@@ -9,6 +13,12 @@ use env::{Lock, Space, Volume};
 use rustix::fs::{FileType, StatVfs, fstat, fstatvfs, stat, statvfs};
 
 use crate::flush;
+
+/// The environment variable whose value `1` says that the file systems mostly hold the files of other programs.
+const SHARED: &str = "CADOLE_SHARED_VOLUMES";
+/// The most used bytes that count on a shared file system. It is then 80 % full when 3 GiB are free, which is where the metadata
+/// servers warn of their reserve.
+const SHARED_USED_BYTES_MAX: u64 = 12 << 30;
 
 /// Measures these file systems. Only one measurement runs at a time, so that an unresponsive file system blocks one
 /// thread.
@@ -50,7 +60,19 @@ fn all(stores: Option<&Path>) -> Vec<Volume> {
     let log = of_log(&std::io::stderr());
     let is_other = |(device, _): &(u64, Volume)| stores.as_ref().is_none_or(|(stores, _)| stores != device);
     let log = log.filter(is_other);
-    stores.into_iter().chain(log).map(|(_, volume)| volume).collect()
+    let mut volumes = Vec::from_iter(stores.into_iter().chain(log).map(|(_, volume)| volume));
+    if std::env::var_os(SHARED).is_some_and(|value| value == "1") {
+        for volume in &mut volumes {
+            volume.space = without_other_files(volume.space);
+        }
+    }
+    volumes
+}
+
+/// The part of a shared file system that counts. The free space is unchanged.
+fn without_other_files(space: Space) -> Space {
+    let capacity_bytes_max = space.available_bytes.saturating_add(SHARED_USED_BYTES_MAX);
+    Space { capacity_bytes: space.capacity_bytes.min(capacity_bytes_max), ..space }
 }
 
 /// The file system of a directory, with its device. For a directory that does not exist yet, its nearest existing
@@ -83,6 +105,19 @@ fn volume(path: &Path, found: &StatVfs) -> Volume {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A large shared file system is full only when little room is left. A small one keeps its size.
+    #[test]
+    fn other_files_do_not_fill_a_shared_file_system() {
+        let used_percent = |capacity_gib: u64, available_gib: u64| {
+            let space = Space { capacity_bytes: capacity_gib << 30, available_bytes: available_gib << 30 };
+            let counted = without_other_files(space);
+            100 - counted.available_bytes * 100 / counted.capacity_bytes
+        };
+        assert_eq!(used_percent(500, 20), 38);
+        assert_eq!(used_percent(500, 3), 80);
+        assert_eq!(used_percent(10, 1), 90);
+    }
 
     /// A directory that does not exist yet lies on the file system of its parent. A log is measured if it is a file.
     #[test]

@@ -25,6 +25,9 @@ const DAEMONS: usize = 8;
 /// The variable with which users set the number of threads of a daemon's runtime. By default, a daemon has one thread for each
 /// processor, as if it had the machine to itself. The threads of all daemons together would mostly wake one another.
 const THREADS: &str = "TOKIO_WORKER_THREADS";
+/// The variable that tells a daemon to judge its file systems by their free bytes. Otherwise the other files on a workstation's disk
+/// would raise alarms, and have deleted objects purged early. It is no key of the configuration, which released daemons would refuse.
+const SHARED_VOLUMES: &str = "CADOLE_SHARED_VOLUMES";
 
 /// Prefix of the names of S3 gateways.
 const GATEWAY: &str = "s3";
@@ -139,7 +142,7 @@ impl Daemon {
             role => (cadoled.to_owned(), vec![role.into()], self.config()),
         };
         let mut command = Command::new(program);
-        command.args(words).arg("--config").arg(config);
+        command.args(words).arg("--config").arg(config).env(SHARED_VOLUMES, "1");
         command
     }
 
