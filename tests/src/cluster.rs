@@ -13,9 +13,9 @@ use launcher::{Daemon, Installer, Layout, Shape};
 use os::{Credentials, Host, HostOptions};
 use proto::{Identity, MetaId, NodeId, wire};
 use rustix::process::Signal;
-use tempfile::TempDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use crate::scratch::Scratch;
 use crate::{BUCKET, peer, ports, program, watchdog};
 
 /// A process runs one cluster at a time, so that a plain `cargo test` does not delay heartbeats for longer than [`shape`] allows.
@@ -26,33 +26,42 @@ const POLL: Duration = Duration::from_millis(50);
 /// A failed test prints the last lines of the logs that have one of these words.
 const TROUBLES: [&str; 4] = ["WARN", "ERROR", " health=", "server leads"];
 const TROUBLES_SHOWN: usize = 12;
+/// Longest time until all lost redundancy is restored, on a busy machine.
+const HEALING: Duration = Duration::from_secs(120);
+/// The settings of a released cluster's metadata servers. A leader of 0.1.0 refuses all puts while nodes are suspect. With the
+/// released settings, a stall of 3 s on a busy machine would be enough.
+const RELEASED_DETECTION: &str = "[meta]\nsuspect_after_ms = 10000\ndown_after_ms = 60000";
 /// The only key whose commands may fail their trial, since a test has damaged its row.
 pub const PLANTED_KEY: &str = "planted-breach";
 
-/// The cluster of most tests: three metadata servers, and three racks of two nodes with two disks each. An unresponsive
-/// node is marked as out sooner than in production, so that tests wait less.
+/// The cluster of most tests: three metadata servers, and three racks of two nodes with two disks each.
+///
+/// Puts are refused while too many nodes are down, and a busy machine can stall its processes for seconds. So a node is down no
+/// sooner than in production. A test that waits for this state may shorten the time.
 pub fn shape() -> Shape {
     Shape {
         metas: 3,
         racks: 3,
         nodes_per_rack: 2,
         disks: 2,
+        // Without a capacity, the weights of the disks would follow the free space that they share.
+        disk_bytes: Some(4 << 30),
         base_port: 0,
         log: "info".to_owned(),
-        suspect_after_ms: 2_500,
-        down_after_ms: 5_000,
+        suspect_after_ms: 3_000,
+        down_after_ms: 15_000,
         snapshot_every_entries: 20_000,
     }
 }
 
 /// A running cluster. Dropping it kills all its processes. Its files are kept if the test failed.
 pub struct TestCluster {
-    dir: Option<TempDir>,
+    dir: Scratch,
     layout: Layout,
     program: PathBuf,
     children: Mutex<BTreeMap<String, Child>>,
     _watchdog: program::Running,
-    /// Reserves the ports, also while a daemon is down.
+    /// Reserves the fixed ports of an opened cluster, also while a daemon is down.
     _ports: Vec<TcpListener>,
     _turn: SemaphorePermit<'static>,
 }
@@ -68,26 +77,30 @@ impl TestCluster {
     /// Creates the files of a cluster without starting its daemons.
     pub async fn make(shape: Shape) -> Self {
         let turn = TURN.acquire().await.expect("never closed");
-        let dir = directory();
+        let dir = Scratch::create();
         let layout = Layout::open_or_make(dir.path(), &shape).expect("a layout");
-        Self::of(dir, layout, turn).await
+        Self::of(dir, layout, Vec::new(), turn)
     }
 
     /// Opens the cluster whose files `unpack` puts into an empty directory, without starting its daemons. The cluster
     /// keeps its ports, so only one such cluster can run on the machine at a time.
     pub async fn open(unpack: impl FnOnce(&Path)) -> Self {
         let turn = TURN.acquire().await.expect("never closed");
-        let dir = directory();
+        let dir = Scratch::create();
         unpack(dir.path());
+        dir.require_room_for_released();
         let layout = Layout::open(dir.path()).expect("a cluster");
-        Self::of(dir, layout, turn).await
+        let ports = ports::take(&layout).await;
+        let cluster = Self::of(dir, layout, ports, turn);
+        cluster.set("metas", RELEASED_DETECTION);
+        cluster
     }
 
-    async fn of(dir: TempDir, layout: Layout, turn: SemaphorePermit<'static>) -> Self {
+    fn of(dir: Scratch, layout: Layout, ports: Vec<TcpListener>, turn: SemaphorePermit<'static>) -> Self {
         Self {
-            _ports: ports::take(&layout).await,
+            _ports: ports,
             _watchdog: watchdog::start(dir.path()),
-            dir: Some(dir),
+            dir,
             layout,
             program: program::path("cadoled"),
             children: Mutex::default(),
@@ -97,7 +110,7 @@ impl TestCluster {
 
     /// The directory of the cluster.
     pub fn path(&self) -> &Path {
-        self.dir.as_ref().expect("kept until the end").path()
+        self.dir.path()
     }
 
     /// The daemons of the cluster.
@@ -223,6 +236,12 @@ impl TestCluster {
     /// Waits until the metadata service reports no missing slots, no pending moves and no unresponsive nodes or disks.
     pub async fn wait_whole(&self, cluster: &Cluster<Host>, limit: Duration) -> Duration {
         self.wait_for(cluster, limit, "the cluster is whole", not_whole).await
+    }
+
+    /// Waits until the objects that were put have all their shards in legal places. A put goes on without a node that stands still
+    /// for 0.7 s. So call this before a test counts shards, or removes as many nodes as the profile tolerates.
+    pub async fn settle(&self) {
+        self.wait_whole(&self.operator().await, HEALING).await;
     }
 
     /// Waits until `missing` returns `None`. On timeout, fails with its last text.
@@ -406,20 +425,28 @@ impl Drop for TestCluster {
         let breach = self.breach();
         if std::thread::panicking() || breach.is_some() {
             self.print_troubles();
-            let kept = self.dir.take().map(TempDir::keep);
-            eprintln!("the cluster's files and logs are kept: {}", kept.unwrap_or_default().display());
+            self.dir.keep();
         }
         assert!(std::thread::panicking() || breach.is_none(), "{breach:?}");
     }
 }
 
-fn directory() -> TempDir {
-    tempfile::Builder::new().prefix("cadole-test-").tempdir().expect("a directory")
-}
-
-/// Returns an address with a port that is currently free.
+/// Returns an address with a free port, which no other test chooses while this one runs.
 pub fn free_address() -> String {
     launcher::ports::free_address().expect("a free port")
+}
+
+/// Whether a leader of the cluster in `dir` has found a node unresponsive. A stall of 0.7 s on a busy machine is enough for that,
+/// and a put then rightly gets a receipt with a missing slot. In all other cases, a test can demand the full redundancy.
+pub fn has_had_a_stall(dir: &Path) -> bool {
+    let metas = Layout::open(dir).and_then(|layout| layout.select("metas")).expect("a cluster");
+    let logs = metas.iter().flat_map(|name| std::fs::read_to_string(Daemon::new(dir, name).log()));
+    let text = String::from_iter(logs);
+    let stall = text.lines().find(|line| line.contains("health=suspect"));
+    if let Some(line) = stall {
+        eprintln!("a receipt may lack slots after this: {line}");
+    }
+    stall.is_some()
 }
 
 /// Returns the reasons why the cluster is not whole, or `None` if it is.

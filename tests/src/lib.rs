@@ -1,6 +1,6 @@
 //! The harness of the end-to-end and chaos tests: real processes, real sockets, real files.
 //!
-//! [`TestCluster`] starts the `cadoled` in the test's build directory, with its own data directory and free ports, and
+//! [`TestCluster`] starts the `cadoled` in the test's build directory, with its own [`scratch`] directory and free ports, and
 //! always ends its processes, even if the test crashes. [`Content`] is data that can be generated again for a
 //! comparison, and [`Ledger`] records operations for the checkers. [`shards`] reads and damages the disks of a node
 //! directly, and [`peer`] sends messages that the library would not send. [`log_disk`] is a disk without a node, and
@@ -25,17 +25,17 @@ pub mod peer;
 mod ports;
 pub mod program;
 pub mod released;
+pub mod scratch;
 pub mod shards;
 mod watchdog;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
-use std::time::UNIX_EPOCH;
 
 use simhost::Stream;
 
 pub use clients::{Load, SIZES};
-pub use cluster::{PLANTED_KEY, TestCluster, free_address, shape};
+pub use cluster::{PLANTED_KEY, TestCluster, free_address, has_had_a_stall, shape};
 pub use ledger::Ledger;
 pub use load::{Content, ContentSource};
 pub use objects::{BUCKET, TIMEOUT, get, get_range, get_with, key, put, put_with};
@@ -52,9 +52,9 @@ pub fn cases(variable: &str, usual: u64) -> u64 {
     std::env::var(variable).map_or(usual, |text| text.parse().expect(variable))
 }
 
-/// Random numbers with the seed in `CADOLE_TEST_SEED`, or with a fresh one. The seed is printed, so that a run can be repeated.
+/// Random numbers with the seed in `CADOLE_TEST_SEED`, or with the seed 1, so that a verdict repeats. The seed is printed.
 pub fn draws() -> Stream {
-    let seed = cases("CADOLE_TEST_SEED", UNIX_EPOCH.elapsed().expect("after 1970").subsec_nanos().into());
+    let seed = cases("CADOLE_TEST_SEED", 1);
     eprintln!("CADOLE_TEST_SEED={seed}");
     Stream::new(seed)
 }

@@ -1,4 +1,4 @@
-//! Reserves the ports of a cluster.
+//! Reserves the fixed ports of a cluster that exists already. The launcher reserves the ports that it chooses for a new one.
 
 use std::io;
 use std::net::{TcpListener, UdpSocket};
@@ -29,7 +29,9 @@ pub(crate) async fn take(layout: &Layout) -> Vec<TcpListener> {
 
 fn try_take(layout: &Layout) -> Result<Vec<TcpListener>, (&str, io::Error)> {
     let metas = layout.metas.iter().map(|meta| meta.address.as_str());
-    let addresses = metas.chain(layout.nodes.iter().map(|node| node.address.as_str()));
+    let nodes = layout.nodes.iter().map(|node| node.address.as_str());
+    let gateways = layout.gateways.iter().map(|gateway| gateway.address.as_str());
+    let addresses = metas.chain(nodes).chain(gateways);
     let reserve = |address: &str| {
         let listener = TcpListener::bind(address.replace("127.0.0.1", RESERVATIONS))?;
         UdpSocket::bind(address).map(|_| listener)

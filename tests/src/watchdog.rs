@@ -1,5 +1,6 @@
 //! Kills a cluster's processes if the test process is killed and can no longer do so.
 
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -15,5 +16,7 @@ done 2>/dev/null"#;
 pub(crate) fn start(dir: &Path) -> Running {
     let mut shell = Command::new("sh");
     shell.args(["-c", SCRIPT, "sh"]).arg(dir);
+    // Ctrl-C and the test runner signal the whole process group of the test.
+    shell.process_group(0);
     Running::start(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()))
 }

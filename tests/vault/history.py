@@ -17,8 +17,8 @@ ENCRYPTED = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "
 CORS = {"CORSRules": [{"AllowedOrigins": ["https://town.test"], "AllowedMethods": ["GET"]}]}
 # The alarm needs the loss of 100 versions.
 NOTES = [f"notes/{number}" for number in range(100)]
-# These problems come from a busy or full machine, and may last longer than a test waits.
-OF_THE_MACHINE = {"META_SLOW", "DISK_SLOW", "DATA_NEAR_FULL", "METADATA_NEAR_FULL"}
+# These problems come from a busy machine, and may last longer than a test waits.
+OF_THE_MACHINE = {"META_SLOW", "DISK_SLOW"}
 
 
 def default_retention(mode, days):

@@ -26,6 +26,8 @@ pub struct Shape {
     pub nodes_per_rack: u32,
     /// Disks of each node.
     pub disks: u32,
+    /// The capacity of each disk. Without one, each disk has the size of the whole file system.
+    pub disk_bytes: Option<u64>,
     /// First port. 0 selects any free ports.
     pub base_port: u16,
     /// Log filter of the daemons.
@@ -188,7 +190,11 @@ impl Layout {
             ))?;
         }
         for node in &self.nodes {
-            installer.node(node, shape.disks)?.set(&format!("{log}[node]\nsite = 'loopback'"))?;
+            let daemon = installer.node(node, shape.disks)?;
+            daemon.set(&format!("{log}[node]\nsite = 'loopback'"))?;
+            if let Some(bytes) = shape.disk_bytes {
+                daemon.set(&format!("node.disk.capacity = '{}MiB'", bytes >> 20))?;
+            }
         }
         installer.client("clusterctl.toml", &operator(), TENANT)?;
         // The layout is saved last, because it marks the directory as a complete cluster.

@@ -2,21 +2,25 @@
 //!
 //! Between the choice of a port and the start of its daemon, another process may take the port. The system assigns
 //! ports from its ephemeral range to sockets that do not request a specific one, as every client does. Free ports are
-//! therefore chosen below that range.
+//! therefore chosen below that range. Other clusters choose there, too, so a process reserves each port that it has chosen.
 
 use std::fs;
 use std::net::{TcpListener, UdpSocket};
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, bail};
 use env::Rng;
 use os::rng::OsRng;
 
-/// A port is not chosen while a TCP listener has it at this address. Tests keep the ports of their killed daemons this way.
+/// A port is not chosen while a TCP listener has it at this address. The listener does not disturb a daemon on 127.0.0.1.
 pub const RESERVATIONS: &str = "127.0.0.2";
 /// The lowest port that is chosen automatically.
 const LOWEST: u16 = 10_000;
 /// The default start of the ephemeral range on Linux.
 const RANGE_BEGINS: u16 = 32_768;
+
+/// The reservations of this process. They last until its end, so they also keep the port of a daemon that is restarted.
+static RESERVED: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());
 
 /// Returns ports for `count` daemons: consecutive ports from `base` or, if `base` is 0, any free ones.
 ///
@@ -60,17 +64,21 @@ fn any(count: u32) -> anyhow::Result<Vec<u16>> {
     // The search begins at a random port, so that two clusters created at the same time choose different ports.
     let begin = LOWEST + u16::try_from(OsRng::new().below(u64::from(above - LOWEST)))?;
     let candidates = (begin..above).chain(LOWEST..begin);
-    let held: Vec<(u16, UdpSocket)> = candidates
-        .filter(|port| {
-            ["127.0.0.1", RESERVATIONS].iter().all(|host| TcpListener::bind((*host, *port)).is_ok())
-        })
-        .filter_map(|port| Some((port, hold(port).ok()?)))
-        .take(wanted)
-        .collect();
-    if held.len() < wanted {
-        bail!("only {} of {wanted} ports are free between {LOWEST} and {above}", held.len());
+    let ports: Vec<u16> = candidates.filter(|port| reserve(*port).is_ok()).take(wanted).collect();
+    if ports.len() < wanted {
+        bail!("only {} of {wanted} ports are free between {LOWEST} and {above}", ports.len());
     }
-    Ok(held.into_iter().map(|(port, _)| port).collect())
+    Ok(ports)
+}
+
+/// Reserves a port, unless it is reserved or in use.
+fn reserve(port: u16) -> std::io::Result<()> {
+    // The reservation comes first, because the two probes would keep a daemon of another cluster from starting.
+    let reservation = TcpListener::bind((RESERVATIONS, port))?;
+    TcpListener::bind(("127.0.0.1", port))?;
+    hold(port)?;
+    RESERVED.lock().unwrap_or_else(PoisonError::into_inner).push(reservation);
+    Ok(())
 }
 
 fn hold(port: u16) -> std::io::Result<UdpSocket> {
@@ -92,6 +100,14 @@ mod tests {
         ports.sort_unstable();
         ports.dedup();
         assert_eq!(ports.len(), 50);
+    }
+
+    /// A chosen port is not chosen again while its daemon has not started yet.
+    #[test]
+    fn a_chosen_port_is_reserved() {
+        let port = any(1).unwrap()[0];
+        assert!(reserve(port).is_err());
+        TcpListener::bind(("127.0.0.1", port)).unwrap();
     }
 
     /// Consecutive ports are refused if one is in use or beyond the last port. The error suggests a solution.

@@ -6,8 +6,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use launcher::Daemon;
+use prerequisites::Prerequisite;
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::process::Signal;
 use tests::program::{self, Running};
+use tests::scratch::Scratch;
 use tests::{TestCluster, eventually};
 
 /// A running `cadoled dev`. Dropping it stops the cluster as Ctrl-C does.
@@ -80,6 +83,34 @@ async fn a_started_daemon_serves() {
         .expect("the killed daemon has released its port");
     dev("start meta-1 node-1").failed_with(&["meta-1 ended at its start", "in use", "meta-1/log"]);
     assert!(cluster.runs("node-1"));
+}
+
+/// Other files fill 94 % of the file system. The cluster takes little of the rest, reports no problem, and keeps deleted objects.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_nearly_full_file_system_is_enough() {
+    const FREE_BYTES: u64 = 8 << 30;
+    let scratch = Scratch::create();
+    if !scratch.is_mounted() {
+        return Prerequisite::Root.skip("only root may mount file systems");
+    }
+    let dir = scratch.path();
+    let available_bytes = || statvfs(dir).map(|found| found.f_bavail * found.f_frsize).expect("mounted");
+    let other = File::create(dir.join("other")).expect("a file");
+    fallocate(&other, FallocateFlags::empty(), 0, available_bytes() - FREE_BYTES).expect("filled");
+
+    let _dev = Dev::start_in(dir, &["--base-port=0"]).await;
+    let clusterctl = |line: &str| {
+        let mut command = Command::new(program::path("clusterctl"));
+        program::run(command.current_dir(dir).args(["--config", "clusterctl.toml"]).args(line.split(' ')))
+            .ok()
+    };
+    clusterctl("object put cluster.toml files/a");
+    clusterctl("object rm files/a");
+    // The leader looks for versions to purge once a second.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    clusterctl("undelete files/a");
+    clusterctl("status --wait 60");
+    assert!(FREE_BYTES - available_bytes() < 2 << 30, "{} bytes are left", available_bytes());
 }
 
 /// A refused log filter leaves no cluster behind, so the corrected command creates one.

@@ -324,10 +324,12 @@ async fn strangers_are_kept_out() {
 
 /// A peer whose certificate expires while it runs can make no new connection.
 async fn expires_while_in_use(cluster: &TestCluster) {
-    let paths = peer::issue_from(&cluster.ca(), "operator/brief", SystemTime::now(), Duration::from_secs(3));
+    // The first connection has to be made within this time, also on a busy machine.
+    let validity = Duration::from_secs(15);
+    let paths = peer::issue_from(&cluster.ca(), "operator/brief", SystemTime::now(), validity);
     let brief = Peer::with(&paths);
     brief.connect(&cluster.address("meta-1"), Role::Meta).await.expect("valid for some seconds");
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    tokio::time::sleep(validity + Duration::from_secs(2)).await;
     let error = brief.connect(&cluster.address("meta-2"), Role::Meta).await.expect_err("expired by now");
     eprintln!("with an expired certificate: {error}");
 }
@@ -475,7 +477,7 @@ async fn wrong_configurations_are_named() {
         ("node-1", "127.0.0.1:", "0.0.0.0:", &["node.advertise"]),
         ("node-1", "level = \"info\"", "level = \"info,meta=loud\"", &["is not a valid filter"]),
         ("meta-1", "data = ", "dta = ", &["did you mean `data`?"]),
-        ("meta-1", "down_after_ms = 5000", "down_after_ms = 50", &["down_after_ms"]),
+        ("meta-1", "down_after_ms = 15000", "down_after_ms = 50", &["down_after_ms"]),
         ("meta-1", "127.0.0.1:", "127.0.0.1;", &["host:port"]),
     ];
     for (name, from, to, parts) in wrong {
@@ -548,7 +550,7 @@ fn runs_until_it_says(config: &Path, role: &str, about: &str) -> String {
         if let Some(line) = told {
             return line.to_owned();
         }
-        assert!(start.elapsed() < Duration::from_secs(20), "nothing about {about:?} was said:\n{text}");
+        assert!(start.elapsed() < tests::TIMEOUT, "nothing about {about:?} was said:\n{text}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -628,7 +630,7 @@ async fn data_of_another_cluster_is_refused() {
     cluster.start_again("meta-1");
     let start = Instant::now();
     while !cluster.log_of("node-2").contains("wrong-cluster") {
-        assert!(start.elapsed() < Duration::from_secs(30), "{}", cluster.log_of("node-2"));
+        assert!(start.elapsed() < tests::TIMEOUT, "{}", cluster.log_of("node-2"));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     cluster.kill("meta-1");

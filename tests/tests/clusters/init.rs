@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use tests::eventually;
 use tests::program::{self, Running};
+use tests::scratch::Scratch;
 
 struct Machine {
     host: String,
@@ -50,8 +51,8 @@ impl Machine {
 /// One command on each machine makes a cluster that stores objects. A mistake or an interruption costs no token.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_command_on_each_machine() {
-    let (directory, [.., high, low]) =
-        (tempfile::tempdir().expect("a directory"), std::process::id().to_be_bytes());
+    let directory = Scratch::create();
+    let [.., high, low] = std::process::id().to_be_bytes();
     let machines = [11, 12, 13].map(|last| Machine {
         host: format!("127.{high}.{low}.{last}"),
         root: directory.path().join(format!("machine {last}")),

@@ -44,7 +44,7 @@ impl S3 {
     fn command(&self, name: &str) -> Command {
         let mut command = Command::new(name);
         command.env_clear().env("PATH", PATH).env("HOME", &self.home).env("LC_ALL", "C.UTF-8");
-        command.envs(&self.variables).current_dir(&self.home);
+        command.envs(&self.variables).env("TMPDIR", &self.home).current_dir(&self.home);
         command
     }
 
@@ -233,6 +233,7 @@ async fn tools_bring_back_what_they_stored() {
     s3.run(&format!("{restic} backup tree"));
     s3.run("rclone sync tree cadole:synced/tree");
     s3.run(&format!("{aws} s3 sync --quiet tree s3://plain/tree"));
+    s3.cluster.settle().await;
     s3.cluster.kill("rack-2");
     s3.run("rclone check --download tree cadole:synced/tree");
     s3.run(&format!("{s3cmd} get --recursive --force s3://plain/tree ."));

@@ -10,7 +10,7 @@ fn small() -> Shape {
 /// A node comes back with an address at which nobody answers, and then with that of another node.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unreachable_node_is_down() {
-    let cluster = TestCluster::start(small()).await;
+    let cluster = TestCluster::start(Shape { down_after_ms: 5_000, ..small() }).await;
     put(&cluster.bucket().await, "a", Content::new(1, 300_000)).await.expect("a put");
     let restart_at = async |address: String| {
         cluster.stop("node-1");
@@ -42,8 +42,6 @@ async fn an_unreachable_node_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn racks_of_metadata_servers_and_new_labels_are_checked() {
     let cluster = TestCluster::make(small()).await;
-    // Without a limit, the sizes of the disks follow the free space of the machine, and a rebalance would find moves.
-    cluster.limit_disks("1GiB");
     for (name, rack) in [("meta-1", "rack-1"), ("meta-2", "rack-1"), ("meta-3", "rack-2")] {
         cluster.set(name, &format!("meta.rack = '{rack}'"));
     }

@@ -4,33 +4,33 @@ use std::path::Path;
 use std::process::Command;
 
 use prerequisites::Prerequisite;
-use tests::program;
+use tests::{program, scratch};
 
 /// Runs a program in a network without a way out. All its processes end with it, or with the calling thread.
 const ISOLATE: &str = "--pdeathsig KILL unshare --mount --net --pid --fork --kill-child --mount-proc";
 
-/// A command that runs as [`ISOLATE`] describes.
-fn isolated(name: &str) -> Command {
+/// A command that runs the program in its further arguments as [`ISOLATE`] describes.
+fn isolated() -> Command {
     let built = program::path("clusterctl").parent().expect("a directory").to_owned();
     let mut command = Command::new("setpriv");
-    command.args(ISOLATE.split(' ')).arg(name).env_clear().env("LC_ALL", "C.UTF-8");
+    command.args(ISOLATE.split(' ')).env_clear().env("LC_ALL", "C.UTF-8");
     command.env("PATH", format!("{}:/usr/bin:/bin:/usr/sbin", built.display()));
     command
 }
 
 /// An isolated command that runs Python tests in this folder of `tests`. `None` if the machine cannot isolate it.
 pub(super) fn isolated_tests(folder: &str, names: &[&str]) -> Option<Command> {
-    let probe = program::run(&mut isolated("true"));
+    let probe = program::run(isolated().arg("true"));
     if probe.code != Some(0) {
         Prerequisite::Root.skip(probe.err.trim());
         return None;
     }
-    let mut python = isolated("python3");
+    let mut python = isolated();
+    scratch::mount_as_tmpdir(&mut python);
     python
-        .args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest"])
+        .args(["python3", "-B", "-W", "ignore::ResourceWarning", "-m", "unittest"])
         .args(prerequisites::selected(names));
     python.current_dir(tests::directory().join(folder));
-    python.env("TMPDIR", std::env::temp_dir());
     Some(python)
 }
 

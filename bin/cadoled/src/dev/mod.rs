@@ -4,6 +4,7 @@ mod bootstrap;
 mod gateway;
 mod portal;
 mod restarts;
+mod room;
 mod temporary;
 mod vault;
 
@@ -130,6 +131,7 @@ impl ShapeArguments {
             racks: self.racks,
             nodes_per_rack: self.nodes_per_rack,
             disks: self.disks,
+            disk_bytes: None,
             base_port: self.base_port,
             log: self.log.clone(),
             suspect_after_ms: 3_000,
@@ -217,7 +219,8 @@ struct Supervisor {
 impl Supervisor {
     /// Opens or creates the cluster in `dir`, and starts nothing.
     fn open(dir: &Path, shape: &Shape) -> anyhow::Result<Self> {
-        let (lock, layout) = (lock(dir)?, Layout::open_or_make(dir, shape)?);
+        let lock = lock(dir)?;
+        let layout = Layout::open_or_make(dir, &room::fit(shape, dir))?;
         Ok(Self {
             dir: dir.to_owned(),
             layout,
