@@ -16,6 +16,11 @@ fn snapshot_every(cluster: &TestCluster, entries: u64) {
     }
 }
 
+fn has_sent_files(cluster: &TestCluster, name: &str) -> bool {
+    let stores = std::fs::read_dir(cluster.path().join(name).join("data")).expect("a data directory");
+    stores.flatten().any(|store| store.file_name().to_string_lossy().starts_with("outgoing-"))
+}
+
 /// The log no longer has the first entries when a server is added. The server leads afterwards, and has every object.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_server_gets_the_state_as_files() {
@@ -28,11 +33,11 @@ async fn a_new_server_gets_the_state_as_files() {
     // A further snapshot would remove the copy that shows that files were sent. `meta add` still waits for the files, since
     // the new server lags by more than twice this number.
     snapshot_every(&cluster, 150);
-    let (leader, address) = (cluster.leader(&cluster.operator().await).await, cluster.add_meta(4));
+    let address = cluster.add_meta(4);
     cluster.spawn("meta-4");
     cluster.run(&format!("meta add 4={address}")).ok();
-    let stores = std::fs::read_dir(cluster.path().join(leader).join("data")).expect("a data directory");
-    assert!(stores.flatten().any(|store| store.file_name().to_string_lossy().starts_with("outgoing-")));
+    // On a busy machine, any server may have been the leader meanwhile.
+    assert!(cluster.names("metas").iter().any(|name| has_sent_files(&cluster, name)));
     cluster.run("meta lead 4").ok();
     for number in 0..400 {
         assert_eq!(bucket.head(&key(number)).await.expect("an object").size, number as u64);

@@ -27,6 +27,7 @@ async fn a_rack_is_lost_and_then_another() {
     let bucket = cluster.bucket().await;
     let ledger = Ledger::default();
     ledger.fill(&bucket, SIZES.repeat(3), 4).await;
+    cluster.settle().await;
 
     cluster.kill("rack-2");
     ledger.check(&bucket, "rack-2 just died").await;
@@ -191,6 +192,7 @@ async fn any_two_nodes_are_gone_and_then_three() {
     let bucket = cluster.bucket().await;
     let ledger = Ledger::default();
     ledger.fill(&bucket, SIZES.repeat(2), 4).await;
+    cluster.settle().await;
     let mut pairs: Vec<(u32, u32)> = (1..=6).flat_map(|a| (a + 1..=6).map(move |b| (a, b))).collect();
     let random = tests::draws();
     for _ in 0..tests::cases("CADOLE_NODE_PAIRS", 2) {
@@ -222,8 +224,10 @@ async fn three_are_gone(cluster: &TestCluster, bucket: &Bucket<Host>, ledger: &L
     let mut lost = 0;
     for ((name, content), stat) in objects.iter().zip(&stats) {
         let start = Instant::now();
-        let read = get_with(bucket, name, GetOptions { range: None, timeout: Some(LIMIT) }).await;
-        assert!(start.elapsed() < LIMIT + Duration::from_secs(20), "{name} took {:?}", start.elapsed());
+        // Only a read that has to fail gets the short limit, which a stall of the machine could exceed.
+        let timeout = if readable(stat, &gone) { tests::TIMEOUT } else { LIMIT };
+        let read = get_with(bucket, name, GetOptions { range: None, timeout: Some(timeout) }).await;
+        assert!(start.elapsed() < timeout + Duration::from_secs(20), "{name} took {:?}", start.elapsed());
         match read {
             Ok(bytes) => assert_eq!(content.difference(&bytes), None, "{name}"),
             Err(error) => {
@@ -280,10 +284,7 @@ async fn a_restarted_node_disowns_its_old_connections() {
 /// right bytes, and the shards are repaired.
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_and_deleted_shards_are_made_again() {
-    let cluster = TestCluster::make(shape()).await;
-    // Small disks have short segments. The test searches all segments many times.
-    cluster.limit_disks("1GiB");
-    cluster.launch().await;
+    let cluster = TestCluster::start(shape()).await;
     for (size, harm) in [
         (3_000_000, Harm::FlipPayload),
         (3_000_001, Harm::FlipHeader),
@@ -301,6 +302,7 @@ async fn damaged_and_deleted_shards_are_made_again() {
             // A new client, because one that saw the node of the previous round die would avoid that node for a while.
             let bucket = cluster.bucket().await;
             put(&bucket, &name, content).await.expect("put");
+            cluster.settle().await;
             let before = shards_of(&cluster, &bucket, &name).await;
             let victim = before.first().expect("slot 0 has a shard").clone();
             let original = victim.payload();

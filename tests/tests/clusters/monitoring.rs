@@ -121,6 +121,7 @@ async fn a_failure_reaches_the_pager_and_the_page() {
     let (bucket, prometheus) =
         (cluster.bucket().await, Prometheus::start(cluster.path(), metrics.values().collect()));
     put(&bucket, "secret name", Content::new(1, 1_000_000)).await.expect("a receipt");
+    cluster.settle().await;
     get(&bucket, "missing").await.expect_err("no such object");
     prometheus.alert("CadoleNoBackup").await;
     for line in ["meta backup-key key", "meta backup . --key-file key", "scrub start"] {

@@ -13,11 +13,12 @@ use bytes::Bytes;
 use cadoled::dev;
 use client::{Bucket, DeleteError, GetError, ListOptions, Precondition, PutError, PutOptions, Tolerance};
 use futures_util::{StreamExt, stream};
+use launcher::Shape;
 use os::Host;
 use proto::{ErrorCode, ExtentId, Version};
 use serde_json::{Value, json};
 use tests::program::{self, Said};
-use tests::{Content, TestCluster, get, get_range, key, peer, put, put_with, shape, shards};
+use tests::{Content, TestCluster, get, get_range, has_had_a_stall, key, peer, put, put_with, shape, shards};
 
 /// A stripe of `rs-4-2`.
 const STRIPE: u64 = 4 * 1024 * 1024;
@@ -39,14 +40,15 @@ const SIZES: [u64; 14] = [
 ];
 const HEALING: Duration = Duration::from_secs(60);
 
-async fn put_all(bucket: &Bucket<Host>, prefix: &str) -> Vec<(String, Content)> {
+async fn put_all(cluster: &TestCluster, bucket: &Bucket<Host>, prefix: &str) -> Vec<(String, Content)> {
     let mut objects = Vec::new();
     for (i, size) in SIZES.into_iter().enumerate() {
         let (name, content) = (format!("{prefix}/{size}"), Content::new(i as u64, size));
         let receipt = put(bucket, &name, content).await.expect(&name);
         assert_eq!(receipt.size, size);
-        assert_eq!((receipt.slots_missing, receipt.below_policy), (0, false), "{name}: {receipt}");
-        if size > 4096 {
+        let is_whole = receipt.slots_missing == 0 && !receipt.below_policy;
+        assert!(is_whole || has_had_a_stall(cluster.path()), "{name}: {receipt}");
+        if is_whole && size > 4096 {
             // Erasure-coded objects have two slots of each group in each of three racks. Replicated objects have three
             // copies in two or three racks.
             let Tolerance { disks, nodes, racks } = receipt.tolerates;
@@ -66,7 +68,7 @@ async fn put_all(bucket: &Bucket<Host>, prefix: &str) -> Vec<(String, Content)> 
 async fn every_size_reads_back() {
     let cluster = TestCluster::start(shape()).await;
     let bucket = cluster.bucket().await;
-    let objects = put_all(&bucket, "sizes").await;
+    let objects = put_all(&cluster, &bucket, "sizes").await;
     for (name, content) in &objects {
         let info = bucket.head(&key(name)).await.expect(name);
         assert_eq!(info.size, content.size, "{name}");
@@ -79,6 +81,21 @@ async fn every_size_reads_back() {
     for (name, content) in &objects {
         assert_eq!(content.difference(&get(&other, name).await.expect(name)), None, "{name}");
     }
+}
+
+/// A put goes on without a node that stands still, and the harness sees the stall and waits for the repair.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stalled_node_explains_a_missing_slot() {
+    // With one disk in each node, no other group can replace the one with the stalled node.
+    let cluster = TestCluster::start(Shape { metas: 1, disks: 1, ..shape() }).await;
+    let bucket = cluster.bucket().await;
+    cluster.pause("node-1");
+    let receipt = put(&bucket, "a", Content::new(1, 300_000)).await.expect("a receipt");
+    cluster.resume("node-1");
+    assert_eq!(receipt.slots_missing, 1, "{receipt}");
+    assert!(has_had_a_stall(cluster.path()));
+    cluster.settle().await;
+    assert_eq!(bucket.stat(&key("a")).await.expect("stat").tolerates.disks, 2);
 }
 
 /// A range returns exactly its bytes: at the start, within a block, across blocks, shards and stripes, and up to or
@@ -178,6 +195,7 @@ async fn deletes_are_idempotent_and_free_the_disks() {
     let content = Content::new(9, 2_000_000);
     put(&bucket, "fleeting", content).await.expect("put");
     put(&bucket, "neighbour", content).await.expect("put");
+    cluster.settle().await;
     let extent = bucket.stat(&key("fleeting")).await.expect("stat").extents[0].id.clone();
     let extent = ExtentId::from_wire(&extent).expect("an extent");
     let on_disk = |cluster: &TestCluster| {

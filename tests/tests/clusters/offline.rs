@@ -195,6 +195,7 @@ fn damage(file: &Path, record: u64) {
 async fn objects_come_back_without_metadata() {
     let cluster = start().await;
     let mut objects = fill(&cluster).await;
+    cluster.settle().await;
     let made = make_again(&cluster, "sizes/9437187").await;
     objects.extend([put_while_a_rack_dies(&cluster).await]);
     let served = ctl(&cluster, &["list"], &disks(&cluster, &[])[..1]);

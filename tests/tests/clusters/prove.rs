@@ -10,6 +10,7 @@ use tests::{Content, TestCluster, eventually, program, put, shape, shards};
 async fn reports_are_made_and_verified() {
     let cluster = TestCluster::start(Shape { metas: 1, nodes_per_rack: 1, disks: 3, ..shape() }).await;
     put(&cluster.bucket().await, "été", Content::new(1, 300_000)).await.expect("a receipt");
+    cluster.settle().await;
     let passed = cluster.run("prove --all --json --report passed.json").ok().json();
     assert_eq!(passed["report"]["confidence"]["percent"], 100);
     cluster.run("prove --report passed.json").failed_with(&["exists"]);

@@ -8,7 +8,7 @@ use cadole::{Bucket, Error, ErrorCode, ExpiryRule, GetError, Resumed, Version};
 use cadole_test::TestCluster;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use proto::wire;
-use tests::{Content, eventually, key, program};
+use tests::{Content, eventually, has_had_a_stall, key, program};
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 
 const STRIPE: u64 = 4 << 20;
@@ -38,6 +38,8 @@ async fn a_test_cluster_cleans_up() {
     let test = start().await;
     let content = Content::new(1, 300_000);
     test.bucket().put("a", content.bytes()).await.expect("stored");
+    // On a busy machine, the put may have gone on without a stalled node.
+    program::run(&mut clusterctl(&test, "status --wait 120")).ok();
     test.kill("rack-1").await.expect("killed");
     assert_eq!(
         content.difference(&test.bucket().get("a").await.expect("found").bytes().await.expect("read")),
@@ -81,7 +83,7 @@ async fn services_have_all_calls() {
     versions_are_read_and_deleted(&bucket("versions").await).await;
     listings_go_on_and_many_are_deleted(&bucket("many").await).await;
     settings_read_back(&bucket("settings").await).await;
-    writers_commit_at_their_finish(&bucket("writers").await).await;
+    writers_commit_at_their_finish(&test, &bucket("writers").await).await;
     readers_stay_on_their_version(&bucket("readers").await).await;
     uploads_are_resumed(&bucket("uploads").await).await;
     program::run(&mut clusterctl(&test, "profile create rs-2-1 --k 2 --m 1")).ok();
@@ -181,7 +183,7 @@ async fn settings_read_back(bucket: &Bucket) {
     assert_eq!(settings.default_retention, Some((cadole::LockMode::Governance, day)));
 }
 
-async fn writers_commit_at_their_finish(bucket: &Bucket) {
+async fn writers_commit_at_their_finish(test: &TestCluster, bucket: &Bucket) {
     let content = Content::new(1, 2 * STRIPE + 5);
     let mut dropped = bucket.writer("a").await.expect("opened");
     dropped.write_all(&content.bytes()).await.expect("written");
@@ -191,7 +193,8 @@ async fn writers_commit_at_their_finish(bucket: &Bucket) {
     upload_bytes_become(bucket, 0).await;
     assert!(bucket.head("a").await.expect_err("nothing is visible").is_not_found());
 
-    let idle = Duration::from_secs(3);
+    // A stall of the machine must not exceed this limit.
+    let idle = Duration::from_secs(10);
     let mut writer = bucket
         .writer("a")
         .content_type("video/mp4")
@@ -202,13 +205,12 @@ async fn writers_commit_at_their_finish(bucket: &Bucket) {
         .expect("opened");
     writer.write_all(&content.slice(0..STRIPE + 1)).await.expect("written");
     // The pause of the program is the case under test.
-    tokio::time::sleep(idle * 2).await;
+    tokio::time::sleep(idle + Duration::from_secs(3)).await;
     writer.write_all(&content.slice(STRIPE + 1..2 * STRIPE + 5)).await.expect("written");
     let receipt = writer.finish().await.expect("stored");
-    assert_eq!(
-        (receipt.crc32c, receipt.to_string()),
-        (content.crc32c(), "tolerates: 2 disks, 1 rack".to_owned())
-    );
+    assert_eq!(receipt.crc32c, content.crc32c());
+    let is_whole = receipt.to_string() == "tolerates: 2 disks, 1 rack";
+    assert!(is_whole || has_had_a_stall(test.directory()), "{receipt}");
     let object = bucket.get("a").await.expect("found");
     assert_eq!(
         (object.info().content_type.as_str(), bucket.tags("a", None).await.expect("found").len()),
@@ -392,7 +394,12 @@ async fn the_web_service_streams() {
     assert!(curl(&[]).ends_with(" 404"));
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, "0123456789".repeat(900_000)).expect("written");
-    assert!(curl(&["-T", &file.path().to_string_lossy()]).starts_with("tolerates: 2 disks, 1 rack"));
+    let answer = curl(&["-T", &file.path().to_string_lossy()]);
+    assert!(answer.starts_with("tolerates: "), "{answer}");
+    assert!(
+        answer.starts_with("tolerates: 2 disks, 1 rack") || has_had_a_stall(test.directory()),
+        "{answer}"
+    );
     assert_eq!(curl(&[]).len(), 9_000_004);
     assert!(curl(&["-r", "9000000-"]).ends_with(" 416"));
     for (range, expected) in [("4194302-4194305", "2345 206"), ("8999998-", "89 206"), ("-3", "789 206")] {

@@ -8,7 +8,7 @@ use os::kv::OsKvs;
 use os::spawn::OsSpawn;
 use serde_json::Value;
 use tests::program::{self, Said};
-use tests::{Content, TestCluster, shape};
+use tests::{Content, TestCluster, has_had_a_stall, shape};
 
 /// openraft's own storage suite passes on the store of production servers: RocksDB on a real disk.
 #[test]
@@ -101,7 +101,8 @@ async fn clusterctl_objects() {
         fs::write(path("in"), content.bytes()).expect("written");
         let put = ctl(&cluster, &["object", "put", &path("in"), &key]).ok();
         // A small object's three copies may be in three racks by chance. Then the loss of two racks is tolerated.
-        assert!(size <= 4096 || put.out.contains("tolerates: 2 disks, "), "{put:?}");
+        let is_whole = size <= 4096 || put.out.contains("tolerates: 2 disks, ");
+        assert!(is_whole || has_had_a_stall(cluster.path()), "{put:?}");
         ctl(&cluster, &["object", "get", &key, &path("out")]).ok();
         assert_eq!(content.difference(&fs::read(path("out")).expect("read")), None);
         let piped = cluster.clusterctl().args(["object", "get", &key, "-"]).output().expect("clusterctl");
