@@ -6,6 +6,7 @@ GATEWAY_CONFIG names the configuration of the cluster's gateway. `cadole-s3` and
 import functools
 import os
 import pathlib
+import random
 import re
 import shutil
 import socket
@@ -16,6 +17,9 @@ from gateway import TRUST, eventually, exchange
 
 # The name is never resolved: clients are told its address.
 DOMAIN = "s3.example.org"
+# These ports lie below the range from which the system gives ports to clients.
+PORTS = range(10_000, 32_768)
+RESERVATIONS = []
 
 
 def program(name):
@@ -36,8 +40,15 @@ def directory(test):
 
 
 def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return probe.getsockname()[1]
+    """A port that stays free until its server starts. It is reserved as in `bin/launcher/src/ports.rs`, until this process ends."""
+    for port in random.SystemRandom().sample(PORTS, 1000):
+        try:
+            RESERVATIONS.append(socket.create_server(("127.0.0.2", port)))
+            socket.create_server(("127.0.0.1", port)).close()
+        except OSError:
+            continue
+        return port
+    raise AssertionError("no port is free")
 
 
 @functools.cache
