@@ -8,10 +8,10 @@ import datetime
 import functools
 import json
 import os
-import re
 import shutil
 import types
 import unittest
+from time import sleep
 
 from botocore.handlers import disable_signing
 
@@ -19,6 +19,8 @@ from sites import FAILED, NEEDS_APPROVAL, Site, TwoSites, create_network, eventu
 from tenant import Tenant, error_of
 
 NOT_FOUND = 3
+# A client reuses a write lease for this long: `KEPT_FOR` in client/src/leases.rs.
+LEASE_KEPT_S = 1
 SHARE = {"Bucket": "share"}
 ENCRYPTED = {"ServerSideEncryption": "AES256"}
 # The bodies are too large for the metadata, so a salvage finds them.
@@ -1027,10 +1029,11 @@ class Salvage(SharedDisaster):
         yield
         customer.put("b")
         customer.recode(extents=2, release=False)
+        # With the lease of `b`, the gateway would store `c` with the old profile, and the task would recode `c`, too.
+        sleep(LEASE_KEPT_S)
         customer.put("c")
         yield
-        # The plan counts extents on the disks. Each attempt to recode an extent has a new id, so a repeated one counts again.
-        self.assertGreaterEqual(int(re.search(r"recoded  (\d+) extents", self.restore_plan)[1]), 2)
+        self.assertIn("recoded  2 extents", self.restore_plan)
         customer.ctl("salvage --yes")
         self.assertEqual(([customer.history(key) for key in KEYS], customer.profile()), ([[OLD]] * 3, self.main.profile))
 
