@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::Args;
 use comfy_table::presets;
 
@@ -16,6 +16,10 @@ use crate::{packages, run, table};
 const HEAL_TIMEOUT: Duration = Duration::from_secs(300);
 /// The rack that is killed.
 const RACK: &str = "rack-2";
+/// The room for an empty cluster, and for the reserve of its metadata servers.
+const CLUSTER_BYTES: u64 = 5_000_000_000;
+/// Each file takes room as an original, as a downloaded copy, and as shards with their parity.
+const BYTES_PER_FILE_BYTE: u64 = 4;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -66,6 +70,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
 fn stage(arguments: &Arguments, dir: &Path) -> anyhow::Result<(Copies, Copies)> {
     let source = arguments.tree.clone().map_or_else(tree::toolchain, Ok)?;
     let all = Tree::of(&source)?.mix(arguments.files, arguments.megabytes * 1_000_000);
+    require_room(dir, CLUSTER_BYTES + BYTES_PER_FILE_BYTE * all.bytes())?;
     let (some, most) = all.split(5);
     let place = |name: &'static str, tree: Tree| {
         let place = Copies {
@@ -79,6 +84,21 @@ fn stage(arguments: &Arguments, dir: &Path) -> anyhow::Result<(Copies, Copies)> 
     };
     println!("{} files, {} MB, from {}", all.files.len(), all.bytes() / 1_000_000, source.display());
     Ok((place("before", most)?, place("meanwhile", some)?))
+}
+
+/// Fails before the cluster starts, since the cluster would refuse puts in the middle of the demo.
+fn require_room(dir: &Path, needed_bytes: u64) -> anyhow::Result<()> {
+    fs::create_dir_all(dir)?;
+    let found = rustix::fs::statvfs(dir)?;
+    let available_bytes = found.f_bavail * found.f_frsize;
+    ensure!(
+        available_bytes >= needed_bytes,
+        "the demo needs {} MB of free space in {}, which has {} MB: free some space there",
+        needed_bytes / 1_000_000,
+        dir.display(),
+        available_bytes / 1_000_000
+    );
+    Ok(())
 }
 
 fn show(cluster: &Cluster, first: &Copies, second: &Copies, report: &mut Report) -> anyhow::Result<()> {
