@@ -1,7 +1,7 @@
 //! Released versions: their programs, and a cluster written by each of them.
 //!
-//! The files are not part of the repository. `CADOLE_RELEASED` names a directory with one subdirectory for each
-//! version, which has the name of the released commit:
+//! The files are not part of the repository: `cargo xtask rebuild-release` makes them. `CADOLE_RELEASED` names a directory
+//! with one subdirectory for each version, which has the name of the released commit:
 //!
 //! - `cadoled.zst` and `clusterctl.zst`: its programs;
 //! - `cluster.tar.zst`: a stopped development cluster, in the directory `cluster`;
@@ -19,21 +19,30 @@
 //! - `vault.tar.zst`: the second site, in the directory `cluster/vault`, with a recovery point of each bucket;
 //! - `records.tar.zst`: the directory `records`, with a full and an incremental backup in `backups`, their `backup.key`,
 //!   the exported `tenant-keys`, and a signed `proof.json`.
+//!
+//! The clusters of versions from 0.4.0 on also have:
+//!
+//! - the bucket `public`, with a policy for `open/`, an index document, and an object that is public by its ACL. The field
+//!   `public` in `s3.jsonl` says whether anonymous readers get a version;
+//! - an open upload of `plain/unfinished`, with one part of 150 000 bytes;
+//! - the tombstone of the removed tenant `beaune`;
+//! - a running recoding of the bucket `locked` to `rs-3-3`. It began after the two backups, and keeps the old shards for 3650 days.
+//!
+//! A folder may be written again, so tests depend neither on its date nor on its ids and keys. An invitation and an upload last
+//! only a week. The scripts that need them set the clocks to an hour after the time in `proof.json`.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use prerequisites::Prerequisite;
+use prerequisites::{Prerequisite, RELEASED_DIRECTORY, Release};
 use proto::Level;
 
 use crate::TestCluster;
 
-const VARIABLE: &str = "CADOLE_RELEASED";
-
-/// The released commit of each level before the newest one.
-const COMMITS: [&str; Level::NEWEST.number() as usize - 1] = ["b45fa34", "e8af7bb", "1494415", "44b9f75"];
+// Work on a new level must not begin before the tests know the release of the level before it.
+const _: () = assert!(Release::LAST.level + 1 >= Level::NEWEST.number());
 
 /// A released version.
 #[derive(Debug)]
@@ -60,15 +69,15 @@ pub struct ReleasedObject {
 impl Released {
     /// Returns the version with this name, such as `0.1.0`. A missing one is skipped as [`prerequisites`] describes.
     pub fn find(name: &str) -> Option<Self> {
-        let mut releases = (1..).map(Level::from_wire).zip(COMMITS);
-        let (level, commit) = releases.find(|(level, _)| level.release() == Some(name)).expect("a release");
-        let folder =
-            std::env::var_os(VARIABLE).and_then(|all| Path::new(&all).join(commit).canonicalize().ok());
-        if folder.is_none() {
-            let reason = format!("{VARIABLE} does not name a directory with the folder {commit} of {name}");
+        let release = Release::of_version(name).expect("a release");
+        let directory = std::env::var_os(RELEASED_DIRECTORY);
+        let folder = directory.and_then(|all| Path::new(&all).join(release.folder()).canonicalize().ok());
+        let Some(folder) = folder else {
+            let reason = format!("the folder {} of {name} is missing", release.folder());
             Prerequisite::ReleasedVersions.skip(&reason);
-        }
-        Some(Self { folder: folder?, level })
+            return None;
+        };
+        Some(Self { folder, level: Level::from_wire(release.level) })
     }
 
     /// The name of the version.

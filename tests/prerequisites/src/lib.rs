@@ -5,11 +5,15 @@
 //! with commas between them, such as `released,xfs`. It only allows skipping: a test that can run always runs.
 
 mod python;
+mod releases;
+mod summary;
 
 use std::io::{self, Write};
 use std::{env, thread};
 
 pub use python::{PYTHON_TESTS, narrower, selected};
+pub use releases::{RELEASED_DIRECTORY, RELEASES, Release};
+pub use summary::summary;
 
 /// The beginning of the line that a skipped test prints.
 const SKIPPED: &str = "SKIPPED ";
@@ -35,9 +39,23 @@ pub enum Prerequisite {
     Advisories,
     /// `minio`: the program `minio`, which `cargo xtask test` installs with `micromamba`.
     Minio,
+    /// `rustdoc-json`: a rustdoc whose JSON the library `public-api` can read. That format is not stable.
+    RustdocJson,
 }
 
 impl Prerequisite {
+    const ALL: [Self; 9] = [
+        Self::ReleasedVersions,
+        Self::Root,
+        Self::Xfs,
+        Self::IoUring,
+        Self::SharedMemory,
+        Self::Simd,
+        Self::Advisories,
+        Self::Minio,
+        Self::RustdocJson,
+    ];
+
     /// The name in `CADOLE_SKIP`.
     pub fn name(self) -> &'static str {
         match self {
@@ -49,6 +67,24 @@ impl Prerequisite {
             Self::Simd => "simd",
             Self::Advisories => "advisories",
             Self::Minio => "minio",
+            Self::RustdocJson => "rustdoc-json",
+        }
+    }
+
+    /// The advice to a contributor who wants the skipped tests to run.
+    pub fn remedy(self) -> &'static str {
+        match self {
+            Self::ReleasedVersions => {
+                "type `cargo xtask rebuild-release`, which builds the released versions from the git history"
+            }
+            Self::Root => "run the tests as root, on a machine or in a privileged container",
+            Self::Xfs => "install xfsprogs, and use a kernel with xfs",
+            Self::IoUring => "allow io_uring, in the container's runtime and in `kernel.io_uring_disabled`",
+            Self::SharedMemory => "mount a writable /dev/shm",
+            Self::Simd => "use a processor with GFNI and AVX-512, or an emulator (docs/internals/testing.md)",
+            Self::Advisories => "install cargo-deny, and type `cargo deny fetch db`",
+            Self::Minio => "put `micromamba` on PATH",
+            Self::RustdocJson => "use Rust 1.95, or raise the version of `public-api` in Cargo.toml",
         }
     }
 
@@ -60,8 +96,7 @@ impl Prerequisite {
     #[track_caller]
     #[allow(clippy::panic, reason = "a panic is how a test fails")]
     pub fn skip(self, reason: &str) {
-        // The test harness names each thread after its test.
-        match self.excuse(thread::current().name().unwrap_or("a test"), reason) {
+        match self.excuse(&name_of_test(), reason) {
             Ok(line) => report(&line).unwrap_or_else(|error| panic!("cannot report {line}: {error}")),
             Err(failure) => panic!("{failure}"),
         }
@@ -95,6 +130,11 @@ impl Prerequisite {
 /// A directory for temporary files on a real file system, which `/tmp` may not be: that of the test program.
 pub fn real_disk() -> std::path::PathBuf {
     env::current_exe().map_or_else(|_| env::temp_dir(), |test| test.with_file_name(""))
+}
+
+/// Nextest names the test in a variable. The standard harness names each thread after its test.
+fn name_of_test() -> String {
+    env::var("NEXTEST_TEST_NAME").unwrap_or_else(|_| thread::current().name().unwrap_or("a test").to_owned())
 }
 
 /// Harnesses hide the output of `eprintln!` when a test passes. One write keeps the line in one piece.
