@@ -5,7 +5,9 @@
 
 use std::process::Command;
 
+use prerequisites::Release;
 use tests::program;
+use tests::released::Released;
 
 fn passes(command: &mut Command) {
     let root = tests::directory().join("..");
@@ -13,18 +15,22 @@ fn passes(command: &mut Command) {
     assert!(status.success(), "{command:?}: {status}");
 }
 
-fn chaos(options: [&str; 2]) {
-    passes(Command::new(program::path("cadole-chaos")).args(["--minutes", "1.5"]).args(options));
+/// Each commit gets the same schedules of faults. The nightly jobs draw fresh ones.
+fn chaos(seed: &str, from: &str) {
+    let mut chaos = Command::new(program::path("cadole-chaos"));
+    passes(chaos.args(["--minutes", "1.5", "--seed", seed, "--from", from]));
+}
+
+/// The first round upgrades the last release. Without its folder, only the other rounds run.
+#[test]
+fn chaos_after_an_upgrade() {
+    let has_release = Released::find(Release::LAST.version).is_some();
+    chaos("1", if has_release { Release::LAST.folder() } else { "current" });
 }
 
 #[test]
-fn chaos_with_a_fixed_seed() {
-    chaos(["--seed", "1"]);
-}
-
-#[test]
-fn chaos_with_a_fresh_seed() {
-    chaos(["--from", "current"]);
+fn chaos_in_a_new_cluster() {
+    chaos("2", "current");
 }
 
 /// The simulator gets a lower priority, because the clusters of other tests must respond in time. It then has about a tenth

@@ -1,7 +1,7 @@
 //! `cargo xtask sim ci` runs the simulator's checks for every change, step by step.
 //!
-//! If a step fails, the next ones still run, so that one run reports all problems. The seeds depend on the commit's
-//! hash: each commit has different ones, and the same commit always has the same.
+//! If a step fails, the next ones still run, so that one run reports all problems. Each commit runs the same seeds, so a
+//! pass on one machine predicts the pass on another, and a new commit message cannot hide a failure. The nightly jobs draw fresh seeds.
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -16,9 +16,11 @@ use super::report::Kind;
 use super::seeds::Seeds;
 use super::stop::INTERRUPTED;
 
+/// The first seed of each step.
+const FIRST: u64 = 0;
 /// Number of seeds that are run twice.
 const TWICE: u64 = 5;
-/// Number of further fresh seeds.
+/// Number of further seeds.
 const ONCE: u64 = 55;
 /// Number of seeds that must find the canary.
 const CANARY_SEEDS: u64 = 3;
@@ -39,18 +41,17 @@ struct Steps<'a> {
 ///
 /// # Errors
 ///
-/// When the simulator cannot be started, or the directory is not a git checkout.
+/// When the simulator cannot be started.
 pub(crate) fn run(program: &Program, jobs: usize) -> anyhow::Result<ExitCode> {
     let commit = Commit::current();
-    let first = commit.seeds()?;
-    eprintln!("sim ci: commit {commit}, {} seeds from {first}, {jobs} at a time", TWICE + ONCE);
+    eprintln!("sim ci: commit {commit}, {} seeds from {FIRST}, {jobs} at a time", TWICE + ONCE);
     let mut steps = Steps { program, commit, jobs, worst: None, failed: Vec::new() };
     let began = Instant::now();
-    steps.step("determinism", |steps| steps.determinism(first))?;
-    steps.step("canary", |steps| steps.canary(first))?;
-    steps.step("planted bugs", |steps| steps.planted(first))?;
-    let fresh = Seeds::new(first + TWICE, Some(ONCE)).map(Case::of_campaign);
-    steps.step("fresh seeds", |steps| steps.keep(fresh))?;
+    steps.step("determinism", Steps::determinism)?;
+    steps.step("canary", Steps::canary)?;
+    steps.step("planted bugs", Steps::planted)?;
+    let further = Seeds::new(FIRST + TWICE, Some(ONCE)).map(Case::of_campaign);
+    steps.step("further seeds", |steps| steps.keep(further))?;
     if program.stop().is_interrupted() {
         return Ok(ExitCode::from(INTERRUPTED));
     }
@@ -89,8 +90,8 @@ impl Steps<'_> {
 
     /// Running a seed twice gives the same report, including the trace hash and the number of events, and keeps all
     /// promises.
-    fn determinism(&mut self, first: u64) -> anyhow::Result<Result<String, String>> {
-        let cases = Seeds::new(first, Some(TWICE)).map(Case::of_campaign);
+    fn determinism(&mut self) -> anyhow::Result<Result<String, String>> {
+        let cases = Seeds::new(FIRST, Some(TWICE)).map(Case::of_campaign);
         let campaign = Campaign::new("determinism", cases, None, FAILURES_MAX, self.program.stop())?;
         let mut twice = Twice { campaign, differing: Vec::new() };
         let program = self.program;
@@ -113,8 +114,8 @@ impl Steps<'_> {
     }
 
     /// A planted failure that always occurs is always reported.
-    fn canary(&mut self, first: u64) -> anyhow::Result<Result<String, String>> {
-        for seed in first..first + CANARY_SEEDS {
+    fn canary(&mut self) -> anyhow::Result<Result<String, String>> {
+        for seed in FIRST..FIRST + CANARY_SEEDS {
             let case = Case::planted(seed, "canary");
             let Some(run) = self.program.run(&case)? else { return Ok(Err("stopped".to_owned())) };
             if run.report.worst().is_none() {
@@ -125,9 +126,9 @@ impl Steps<'_> {
     }
 
     /// One of a few seeds finds each planted bug, and the same run without the bug keeps every promise.
-    fn planted(&mut self, first: u64) -> anyhow::Result<Result<String, String>> {
+    fn planted(&mut self) -> anyhow::Result<Result<String, String>> {
         let bugs = hunt::bugs(self.program)?;
-        let bugs = hunt::run(self.program, bugs, first..first + SEEDS_MAX, Until::Found, self.jobs)?;
+        let bugs = hunt::run(self.program, bugs, FIRST..FIRST + SEEDS_MAX, Until::Found, self.jobs)?;
         let controls = self.keep(hunt::controls(&bugs).into_iter())?;
         let missed = hunt::missed(&bugs);
         if !missed.is_empty() {
