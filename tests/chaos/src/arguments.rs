@@ -19,6 +19,7 @@ const CURRENT: &str = "current";
 /// Run a cluster of the real programs under a seeded schedule of faults, and check its promises.
 #[derive(Debug, Parser)]
 #[command(
+    version,
     after_help = "Exit status: 0 all promises were kept, 1 the test could not run, 2 wrong usage, 3 the cluster did \
     not heal or answer, 4 data was lost or wrong, 5 COMMAND failed, 101 a daemon crashed."
 )]
@@ -52,7 +53,7 @@ pub(crate) struct Arguments {
     from: Option<String>,
     /// The directory of the released versions
     #[arg(long, env = "CADOLE_RELEASED", value_name = "DIR")]
-    pub(crate) released: Option<PathBuf>,
+    released: Option<PathBuf>,
     /// The directory of cadoled, clusterctl and cadole-s3. Default: that of this program
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
@@ -62,6 +63,9 @@ pub(crate) struct Arguments {
     /// Run on loopback and without namespaces, as for a user who is not root
     #[arg(long)]
     pub(crate) loopback: bool,
+    /// Write the man page into this directory
+    #[arg(long, hide = true)]
+    pub(crate) manual: Option<PathBuf>,
     /// A program that uses the cluster during the faults. Its environment has the addresses and credentials
     #[arg(last = true)]
     pub(crate) command: Vec<String>,
@@ -104,14 +108,19 @@ impl Arguments {
         }
     }
 
+    /// The folders of all released versions, in the order of their names.
+    pub(crate) fn releases(&self) -> anyhow::Result<Vec<PathBuf>> {
+        let Some(dir) = &self.released else { return Ok(Vec::new()) };
+        let entries = dir.read_dir().with_context(|| format!("cannot read {}", dir.display()))?;
+        let mut folders = Vec::from_iter(entries.flatten().map(|entry| entry.path()));
+        folders.retain(|folder| folder.join("cadoled.zst").exists());
+        folders.sort();
+        Ok(folders)
+    }
+
     /// The folder of the released version with which the cluster of this seed begins.
     pub(crate) fn release(&self, seed: u64) -> anyhow::Result<Option<PathBuf>> {
-        let mut folders = Vec::new();
-        if let Some(dir) = &self.released {
-            let entries = dir.read_dir().with_context(|| format!("cannot read {}", dir.display()))?;
-            folders.extend(entries.flatten().map(|entry| entry.path()).filter(|path| path.is_dir()));
-            folders.sort();
-        }
+        let folders = self.releases()?;
         match self.from.as_deref() {
             Some(CURRENT) => Ok(None),
             Some(name) => match folders.iter().find(|folder| folder.ends_with(name)) {

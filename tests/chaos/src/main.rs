@@ -30,18 +30,29 @@ use std::panic::catch_unwind;
 use std::process::ExitCode;
 
 use anyhow::anyhow;
-use clap::Parser;
+use clap::{CommandFactory, Parser};
+
+use arguments::Arguments;
 
 fn main() -> ExitCode {
-    let arguments = arguments::Arguments::parse();
-    let test = || match sandbox::inside() {
-        Some((seed, abilities)) => run::run(&arguments, seed, abilities),
-        None => sandbox::run_all(&arguments),
-    };
+    let arguments = Arguments::parse();
     // A panic would exit with 101, which means that a daemon has crashed.
-    let status = catch_unwind(test).unwrap_or_else(|_| Err(anyhow!("the test itself has panicked")));
+    let status =
+        catch_unwind(|| execute(&arguments)).unwrap_or_else(|_| Err(anyhow!("the test itself has panicked")));
     ExitCode::from(status.unwrap_or_else(|error| {
         eprintln!("cadole-chaos: {error:#}");
         journal::NO_VERDICT
     }))
+}
+
+/// Returns the exit status.
+fn execute(arguments: &Arguments) -> anyhow::Result<u8> {
+    if let Some(dir) = &arguments.manual {
+        clap_mangen::generate_to(Arguments::command(), dir)?;
+        return Ok(0);
+    }
+    match sandbox::inside() {
+        Some((seed, abilities)) => run::run(arguments, seed, abilities),
+        None => sandbox::run_all(arguments),
+    }
 }

@@ -89,7 +89,7 @@ fn examine(arguments: &Arguments) -> anyhow::Result<Abilities> {
         let tool = if kind == Kind::ClockJump { "libfaketime" } else { "cc" };
         eprintln!("these faults are left out, because {tool} is not installed: {kind}");
     }
-    if arguments.released.is_none() && arguments.only.is_empty() && arguments.command.is_empty() {
+    if arguments.releases()?.is_empty() && arguments.only.is_empty() && arguments.command.is_empty() {
         eprintln!(
             "upgrades are left out, because neither --released nor CADOLE_RELEASED names released versions"
         );
