@@ -9,10 +9,11 @@ use std::process::{Command, ExitCode};
 use std::sync::OnceLock;
 
 use anyhow::{Context, ensure};
+use prerequisites::RELEASED_DIRECTORY;
 
+use crate::release::folder;
 use crate::{packages, run, sim, tree};
 
-pub(crate) const PROGRAM: &str = "cadole-chaos";
 /// Names the bug that is switched on.
 const SWITCH: &str = "CADOLE_PLANT";
 /// Runs its arguments, and succeeds if their exit status reports lost or wrong data, a cluster that does not recover, or a
@@ -53,10 +54,17 @@ pub(crate) const PLANTS: [Plant; 3] = [
     },
 ];
 
-pub(crate) fn build() -> anyhow::Result<PathBuf> {
+fn build() -> anyhow::Result<PathBuf> {
     packages::ensure_compilers()?;
     packages::ensure_for_root()?;
-    run::build(run::Profile::Dev, &[&run::CLUSTER[..], &[PROGRAM]].concat())
+    Ok(run::build(run::Profile::Dev, &[&run::CLUSTER[..], &[run::CHAOS]].concat())?.join(run::CHAOS))
+}
+
+/// Builds the programs, and returns the command of the chaos test. It knows the released versions that this machine has.
+pub(crate) fn command() -> anyhow::Result<Command> {
+    let mut command = Command::new(build()?);
+    command.env(RELEASED_DIRECTORY, folder::directory()?);
+    Ok(command)
 }
 
 /// Replaces this process with the chaos test.
@@ -65,7 +73,7 @@ pub(crate) fn build() -> anyhow::Result<PathBuf> {
 ///
 /// When the programs cannot be built or started.
 pub(crate) fn run(arguments: &[OsString]) -> anyhow::Result<ExitCode> {
-    Err(Command::new(build()?.join(PROGRAM)).args(arguments).exec()).context("cannot start the chaos test")
+    Err(command()?.args(arguments).exec()).context("cannot start the chaos test")
 }
 
 /// Runs the chaos test with each planted bug.
@@ -98,7 +106,7 @@ impl Plant {
         let mut command = Command::new("sh");
         command.args(["-c", FINDS, "sh"]);
         // This also puts the correct programs back into cargo's directory.
-        command.arg(build()?.join(PROGRAM));
+        command.arg(build()?);
         command
             .args([
                 "--seed",

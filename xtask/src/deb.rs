@@ -9,21 +9,32 @@ use std::time::Instant;
 
 use anyhow::Context;
 
+use crate::release::libraries::Libraries;
+use crate::release::licenses;
 use crate::run::{self, Profile};
 use crate::{packages, tree};
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-1");
 const SERVERS: &str = "cadole";
 const CLIENT: &str = "cadole-client";
+const CHAOS: &str = "cadole-chaos";
 const SYMBOLS: &str = "cadole-dbg";
 const MANUAL: &str = "usr/share/doc/cadole";
 
 /// Each program with its package.
-const PROGRAMS: [(&str, &str); 4] =
-    [("cadoled", SERVERS), ("cadole-s3", SERVERS), ("cadole-portal", SERVERS), ("clusterctl", CLIENT)];
+const PROGRAMS: [(&str, &str); 5] = [
+    ("cadoled", SERVERS),
+    ("cadole-s3", SERVERS),
+    ("cadole-portal", SERVERS),
+    ("clusterctl", CLIENT),
+    (run::CHAOS, CHAOS),
+];
+
+/// The pages at the top of the repository that join the manual.
+const TOP_PAGES: [&str; 2] = ["CHANGELOG.md", "SECURITY.md"];
 
 /// Files and folders of the repository, with their places in the package of the servers.
-const FILES: [(&str, &str); 11] = [
+const FILES: [(&str, &str); 10] = [
     ("deploy/debian/preinst", "DEBIAN/preinst"),
     ("deploy/debian/postinst", "DEBIAN/postinst"),
     ("deploy/debian/prerm", "DEBIAN/prerm"),
@@ -34,7 +45,6 @@ const FILES: [(&str, &str); 11] = [
     ("deploy/systemd/tmpfiles.conf", "usr/lib/tmpfiles.d/cadole.conf"),
     ("deploy/prometheus", "usr/share/cadole/prometheus"),
     ("deploy/grafana", "usr/share/cadole/grafana"),
-    ("docs", MANUAL),
 ];
 
 /// Builds the packages, and prints and returns their paths.
@@ -45,6 +55,7 @@ const FILES: [(&str, &str); 11] = [
 pub(crate) fn build(profile: Profile) -> anyhow::Result<Vec<PathBuf>> {
     packages::ensure_packaging()?;
     let bin = run::build(profile, &run::INSTALLED)?;
+    run::build(profile, &[run::CHAOS])?;
     let began = Instant::now();
     let (stage, out) = (Stage::create(bin.join("packaged"))?, run::target_directory()?.join("debian"));
     for (program, package) in PROGRAMS {
@@ -53,8 +64,12 @@ pub(crate) fn build(profile: Profile) -> anyhow::Result<Vec<PathBuf>> {
         stage.add_help(&bin, program, package)?;
     }
     stage.add_files()?;
+    stage.add_manual()?;
+    // The other packages depend on that of the client, so each installation has this file.
+    let licenses = stage.place(CLIENT, "usr/share/doc/cadole-client/third-party-licenses.txt")?;
+    fs::write(licenses, licenses::text(&Libraries::of_programs(profile)?)?)?;
     fs::create_dir_all(&out)?;
-    let built = [SERVERS, CLIENT, SYMBOLS].into_iter().map(|package| stage.pack(package, &out));
+    let built = [SERVERS, CLIENT, CHAOS, SYMBOLS].into_iter().map(|package| stage.pack(package, &out));
     let built = built.collect::<anyhow::Result<Vec<_>>>()?;
     fs::remove_dir_all(&stage.dir)?;
     eprintln!("packaged in {:.0} s", began.elapsed().as_secs_f64());
@@ -62,6 +77,11 @@ pub(crate) fn build(profile: Profile) -> anyhow::Result<Vec<PathBuf>> {
         println!("{} ({} MB)", path.display(), fs::metadata(path)?.len() / 1_000_000);
     }
     Ok(built)
+}
+
+/// Whether this is the package with the debug symbols.
+pub(crate) fn has_symbols(package: &Path) -> bool {
+    package.file_name().is_some_and(|name| name.to_string_lossy().starts_with(SYMBOLS))
 }
 
 /// The command that checks packages against Debian's policy.
@@ -83,10 +103,21 @@ fn unlink_sources(dir: &Path, up: &str) -> anyhow::Result<()> {
         if path.is_dir() {
             unlink_sources(&path, &format!("../{up}"))?;
         } else if path.extension().is_some_and(|extension| extension == "md") {
-            fs::write(&path, without_links(&fs::read_to_string(&path)?, up))?;
+            let page = with_top_pages_in_manual(&fs::read_to_string(&path)?, up);
+            fs::write(&path, without_links(&page, up))?;
         }
     }
     Ok(())
+}
+
+/// The page with links to [`TOP_PAGES`] that lead one directory less far up, to the top of the manual.
+fn with_top_pages_in_manual(page: &str, up: &str) -> String {
+    let to_manual = up.strip_prefix("../").unwrap_or(up);
+    let mut page = page.to_owned();
+    for name in TOP_PAGES {
+        page = page.replace(&format!("]({up}{name}"), &format!("]({to_manual}{name}"));
+    }
+    page
 }
 
 /// The page without the links whose targets begin with `up`.
@@ -161,7 +192,7 @@ impl Stage {
     fn add_help(&self, bin: &Path, name: &str, package: &str) -> anyhow::Result<()> {
         let (program, pages) = (|| Command::new(bin.join(name)), self.place(package, "usr/share/man/man1")?);
         fs::create_dir_all(&pages)?;
-        if ["cadole-s3", "cadole-portal"].contains(&name) {
+        if ["cadole-s3", "cadole-portal", run::CHAOS].contains(&name) {
             // These programs have no subcommands, and so no completions.
             return run::check(program().arg("--manual").arg(pages));
         }
@@ -182,12 +213,24 @@ impl Stage {
         for (from, to) in FILES {
             self.copy(&repository.join(from), SERVERS, to)?;
         }
-        unlink_sources(&self.root(SERVERS).join(MANUAL), "../")?;
         for unit in fs::read_dir(repository.join("deploy/systemd"))? {
             let unit = unit?;
             if let Some(name) = unit.file_name().to_str().filter(|name| name.starts_with("cadole-")) {
                 self.copy(&unit.path(), SERVERS, &format!("lib/systemd/system/{name}"))?;
             }
+        }
+        Ok(())
+    }
+
+    /// Adds the manual and [`TOP_PAGES`], with links that work in the package.
+    fn add_manual(&self) -> anyhow::Result<()> {
+        let repository = run::root()?;
+        self.copy(&repository.join("docs"), SERVERS, MANUAL)?;
+        let manual = self.root(SERVERS).join(MANUAL);
+        unlink_sources(&manual, "../")?;
+        for name in TOP_PAGES {
+            let page = fs::read_to_string(repository.join(name))?;
+            fs::write(manual.join(name), page.replace("](docs/", "]("))?;
         }
         Ok(())
     }
@@ -238,6 +281,15 @@ mod tests {
         assert_eq!(
             super::without_links(page, "../../"),
             "[S3](../s3.md), tests (`sim` in the source) and `os`\n"
+        );
+    }
+
+    #[test]
+    fn links_to_the_changelog_stay_in_the_manual() {
+        let page = "[new](../../CHANGELOG.md#added), [rules](../../CONTRIBUTING.md)";
+        assert_eq!(
+            super::with_top_pages_in_manual(page, "../../"),
+            "[new](../CHANGELOG.md#added), [rules](../../CONTRIBUTING.md)"
         );
     }
 }

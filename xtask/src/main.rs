@@ -1,4 +1,4 @@
-//! Developer commands: `cargo xtask demo`, `dev`, `build`, `deb`, `check`, `test`, `nightly`, `sim`, `chaos`, `bench`.
+//! Developer commands: `cargo xtask demo`, `dev`, `build`, `deb`, `release`, `check`, `test`, `nightly`, `sim`, `chaos`, `bench`.
 
 // A command-line tool: it runs processes and reads files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -13,6 +13,7 @@ mod mutants;
 mod nightly;
 mod packages;
 mod procfs;
+mod release;
 mod rocksdb;
 mod run;
 mod s3_tests;
@@ -50,15 +51,21 @@ enum Command {
         #[arg(long)]
         release: bool,
     },
-    /// Build the Debian packages `cadole`, `cadole-client` and `cadole-dbg`.
+    /// Build the Debian packages `cadole`, `cadole-client`, `cadole-chaos` and `cadole-dbg`.
     Deb {
         /// Package the programs as the tests compile them. They are slower, but building takes much less time.
         #[arg(long)]
         quick: bool,
     },
+    /// Make the files of a release: packages, archive, bill of materials, checksums, and the folder for later tests.
+    Release(release::Arguments),
+    /// Build the programs and the stored data of released versions from their commits, for the tests that need them.
+    RebuildRelease(release::rebuild::Arguments),
+    /// Check that the libraries have the whole public API of the last release.
+    Api(test::api::Arguments),
     /// Check a change in minutes: format, clippy, and the quick tests of the changed crates and their dependents.
     Check(test::check::Arguments),
-    /// Run some tests, or without a filter all checks: format, dependencies, clippy, tests, simulator, chaos.
+    /// Run some tests, or without a filter all checks: format, Python, dependencies, clippy, API, tests, simulator, chaos.
     Test(test::Arguments),
     /// Run the slow tests as jobs of under ten minutes, beginning with those whose last pass is the oldest.
     Nightly(nightly::Arguments),
@@ -102,6 +109,9 @@ fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Deb { quick } => {
             deb::build(if quick { run::Profile::Packaged } else { run::Profile::Release })?;
         }
+        Command::Release(arguments) => in_workspace(|_| release::run(&arguments))?,
+        Command::RebuildRelease(arguments) => in_workspace(|_| release::rebuild::run(&arguments))?,
+        Command::Api(arguments) => in_workspace(|_| test::api::run(&arguments))?,
         Command::Check(arguments) => in_workspace(|_| test::check::run(&arguments))?,
         Command::Test(arguments) => in_workspace(|here| test::run(&arguments, here))?,
         Command::Nightly(arguments) => in_workspace(|_| nightly::run(&arguments))?,

@@ -28,10 +28,12 @@ const COMPILERS: [Need; 3] = [
 ];
 
 // The further requirements of the tests.
-pub(crate) const ZSTD: Need = Need {
-    what: "zstd, which unpacks the released versions that CADOLE_RELEASED names",
-    present: || std::env::var_os("CADOLE_RELEASED").is_none() || runs("zstd"),
-    packages: &["zstd"],
+pub(crate) const ZSTD: Need =
+    Need { what: "zstd, which packs the released versions", present: || runs("zstd"), packages: &["zstd"] };
+pub(crate) const PIP: Need = Need {
+    what: "pip, which installs ruff and mypy",
+    present: || is_packaged("pip"),
+    packages: &["python3-pip"],
 };
 pub(crate) const S3_CLIENTS: Need = Need {
     what: "programs that speak S3, which tests run",
@@ -74,6 +76,13 @@ const PACKAGING: Need = Need {
     packages: &["dpkg-dev"],
 };
 
+/// The further requirement of `cargo xtask release` and `cargo xtask rebuild-release`.
+pub(crate) const RELEASE_FOLDER: Need = Need {
+    what: "boto3 and ip, with which the cluster of a release is written",
+    present: || is_packaged("boto3") && Path::new("/sbin/ip").exists(),
+    packages: &["python3-boto3", "iproute2"],
+};
+
 // The further requirements of nightly jobs.
 pub(crate) const LINTIAN: Need = Need {
     what: "lintian, which checks the packages",
@@ -103,7 +112,16 @@ pub(crate) fn ensure_compilers() -> anyhow::Result<()> {
 ///
 /// As [`ensure_compilers`].
 pub(crate) fn ensure() -> anyhow::Result<()> {
-    install(COMPILERS.iter().chain([&ZSTD, &S3_CLIENTS, &BROWSER, &PORTAL, &NODE, &OPENSSL, &SYSTEMD]))?;
+    install(COMPILERS.iter().chain([
+        &ZSTD,
+        &PIP,
+        &S3_CLIENTS,
+        &BROWSER,
+        &PORTAL,
+        &NODE,
+        &OPENSSL,
+        &SYSTEMD,
+    ]))?;
     ensure_for_root()
 }
 

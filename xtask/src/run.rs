@@ -95,13 +95,10 @@ const OPTIMIZED: &str = "cadole-benches cadole-cadoled cadole-client cadole-daem
 pub(crate) const CLUSTER: [&str; 3] = ["cadoled", "clusterctl", "cadole-s3"];
 /// The programs that operators install: those of a cluster, and the portal.
 pub(crate) const INSTALLED: [&str; 4] = ["cadoled", "clusterctl", "cadole-s3", "cadole-portal"];
-/// Selects the packages of these programs.
-pub(crate) const INSTALLED_PACKAGES: [&str; 4] = [
-    "--package=cadole-cadoled",
-    "--package=cadole-clusterctl",
-    "--package=cadole-gateway",
-    "--package=cadole-portal",
-];
+/// The chaos test.
+pub(crate) const CHAOS: &str = "cadole-chaos";
+/// The programs of a release. The chaos test is built apart, so that the others do not get the features of its libraries.
+pub(crate) const PACKAGED: [&[&str]; 2] = [&INSTALLED, &[CHAOS]];
 /// The program that configures and starts the daemons of test clusters.
 pub(crate) const LAUNCHER: &str = "cadole-launcher";
 
@@ -135,21 +132,41 @@ pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathB
     }
     let began = Instant::now();
     let cpu_before = procfs::cpu_seconds_of_children();
-    // Cargo compiles each library with the features that any selected package wants. With the whole workspace, programs
-    // and tests share all libraries. Programs that operators install must not get the features of the tests.
-    let is_installed =
-        profile == Profile::Release && programs.iter().all(|program| INSTALLED.contains(program));
-    let selection = match profile {
-        Profile::Campaign => &["--package=cadole-sim"][..],
-        _ if is_installed => &INSTALLED_PACKAGES,
-        _ => &["--workspace"],
-    };
+    let selection = selection(profile, programs);
+    let selection: Vec<&str> = selection.iter().map(String::as_str).collect();
     let programs: Vec<&str> = programs.iter().flat_map(|program| ["--bin", program]).collect();
     let from_source = (profile == Profile::Packaged).then_some((rocksdb::FROM_SOURCE, "1"));
-    cargo(&[&["build", ANY_COMPILER], selection, options, &programs].concat(), from_source.as_slice())?;
+    cargo(&[&["build", ANY_COMPILER], &selection[..], options, &programs].concat(), from_source.as_slice())?;
     let cpu = procfs::cpu_seconds_of_children() - cpu_before;
     eprintln!("built {names} in {:.0} s, {cpu:.0} s of processor time", began.elapsed().as_secs_f64());
     Ok(dir)
+}
+
+/// The arguments that select the packages for a build of these programs.
+///
+/// Cargo compiles each library with the features that any selected package wants. With the whole workspace, programs and tests
+/// share all libraries. Programs that operators install must not get the features of the tests.
+pub(crate) fn selection(profile: Profile, programs: &[&str]) -> Vec<String> {
+    let built_together =
+        PACKAGED.into_iter().find(|build| programs.iter().all(|program| build.contains(program)));
+    let packages = match (profile, built_together) {
+        (Profile::Campaign, _) => vec!["cadole-sim"],
+        (Profile::Release, Some(build)) => build.iter().filter_map(|program| package_of(program)).collect(),
+        _ => return vec!["--workspace".to_owned()],
+    };
+    packages.iter().map(|package| format!("--package={package}")).collect()
+}
+
+/// The package of a program of [`PACKAGED`].
+pub(crate) fn package_of(program: &str) -> Option<&'static str> {
+    match program {
+        "cadoled" => Some("cadole-cadoled"),
+        "clusterctl" => Some("cadole-clusterctl"),
+        "cadole-s3" => Some("cadole-gateway"),
+        "cadole-portal" => Some("cadole-portal"),
+        CHAOS => Some("cadole-chaos"),
+        _ => None,
+    }
 }
 
 /// The directory of the workspace.

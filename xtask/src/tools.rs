@@ -10,6 +10,9 @@ use anyhow::Context;
 
 use crate::{cache, packages, run};
 
+/// Debian's Python, for which Debian's packages install their modules.
+pub(crate) const PYTHON: &str = "/usr/bin/python3";
+
 fn directory(name: &str) -> anyhow::Result<PathBuf> {
     Ok(cache::dir("tools").context("there is no directory for tools: set HOME or XDG_CACHE_HOME")?.join(name))
 }
@@ -41,6 +44,42 @@ pub(crate) fn of_cargo(name: &str, version: &str) -> anyhow::Result<PathBuf> {
         run::check(cargo.env_remove("CARGO_TARGET_DIR").env("CARGO_PROFILE_DEV_DEBUG", "0"))?;
     }
     Ok(program)
+}
+
+/// The directory with these packages from PyPI, each given as `NAME==VERSION`. Their programs are in its `bin`.
+///
+/// # Errors
+///
+/// When a package cannot be downloaded.
+pub(crate) fn of_python(requirements: &[&str]) -> anyhow::Result<PathBuf> {
+    installed(&format!("{}-python", requirements.join("-").replace("==", "-")), |root| {
+        packages::install([&packages::PIP])?;
+        let mut pip = Command::new(PYTHON);
+        pip.args([
+            "-m",
+            "pip",
+            "install",
+            "--quiet",
+            "--root-user-action=ignore",
+            "--only-binary=:all:",
+            "--target",
+        ]);
+        run::check(pip.arg(root).args(requirements))
+    })
+}
+
+/// The program `actionlint`, which checks the workflows for a forge.
+///
+/// # Errors
+///
+/// When it is not installed, and cannot be downloaded.
+pub(crate) fn actionlint() -> anyhow::Result<PathBuf> {
+    if packages::runs("actionlint") {
+        return Ok("actionlint".into());
+    }
+    let programs =
+        of_conda("actionlint", "actionlint").context("install actionlint, or put micromamba on PATH")?;
+    Ok(programs.join("actionlint"))
 }
 
 /// Links Debian's `prometheus`, `promtool` and `nginx` into `bin`. The packages are only unpacked, because installing them

@@ -159,11 +159,16 @@ pub(crate) fn toolchain() -> anyhow::Result<PathBuf> {
     Ok(run::output(Command::new("rustc").args(["--print", "sysroot"]))?.trim().into())
 }
 
-/// Copies the files that git tracks or would add. They keep their times, so that cargo does not compile them again.
+/// The files below the working directory that git tracks or would add.
+pub(crate) fn files_of_checkout() -> anyhow::Result<Vec<PathBuf>> {
+    let files = run::output(&mut run::words("git ls-files -z --cached --others --exclude-standard"))?;
+    Ok(files.split('\0').map(PathBuf::from).filter(|file| file.is_file()).collect())
+}
+
+/// Copies the files of the checkout. They keep their times, so that cargo does not compile them again.
 pub(crate) fn copy_checkout(copy: &Path) -> anyhow::Result<()> {
     clear(copy)?;
-    let files = run::output(&mut run::words("git ls-files -z --cached --others --exclude-standard"))?;
-    for file in files.split('\0').filter(|file| Path::new(file).is_file()) {
+    for file in &files_of_checkout()? {
         let to = copy.join(file);
         fs::create_dir_all(to.parent().context("a file lies in a directory")?)?;
         fs::copy(file, &to)?;

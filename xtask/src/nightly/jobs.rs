@@ -1,16 +1,16 @@
 //! The nightly jobs. Each ignored test of the workspace is one, and this module lists the others.
 
-use std::env;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::ensure;
-use prerequisites::Prerequisite;
+use anyhow::{Context, ensure};
+use prerequisites::{Prerequisite, RELEASES};
 use rustix::process::geteuid;
 
 use super::fuzzers;
+use crate::release::folder;
 use crate::test::Selection;
-use crate::{chaos, deb, rocksdb, run};
+use crate::{chaos, deb, rocksdb, run, tools};
 
 /// Tests that run with more cases: the name, the number of such jobs, filters as for `cargo xtask test`, and variables.
 const MORE_CASES: [(&str, u32, &str, &str); 17] = [
@@ -33,21 +33,43 @@ const MORE_CASES: [(&str, u32, &str, &str); 17] = [
     ("rocksdb-from-source", 1, "cadole-os", "ROCKSDB_COMPILE=1"),
 ];
 /// The variables that get the seed of a job.
-const SEEDS: [&str; 3] = ["PROPTEST_RNG_SEED", "CADOLE_LOG_SEED", "CADOLE_LISTING_SEED"];
+const SEEDS: [&str; 4] = ["PROPTEST_RNG_SEED", "CADOLE_TEST_SEED", "CADOLE_LOG_SEED", "CADOLE_LISTING_SEED"];
 /// The simulator and the chaos test each run for an hour, in jobs of this length.
 const CAMPAIGN_MINUTES: u32 = 6;
 
 /// Builds and installs all that a job needs, and returns its command for a seed.
 type Prepare = dyn Fn(&str) -> anyhow::Result<Command>;
 
+/// The meaning of a job's seed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Seeding {
+    /// The job draws nothing, so its next pass shows that a fault is fixed.
+    None,
+    /// The seed decides the whole run.
+    Run,
+    /// The job is a campaign of the simulator, which begins with the seed. Its log names the seeds that have failed.
+    Campaign,
+}
+
 pub(super) struct Job {
     pub(super) name: String,
-    prepare: Box<Prepare>,
+    pub(super) seeding: Seeding,
+    pub(super) prepare: Box<Prepare>,
 }
 
 impl Job {
-    fn new(name: impl Into<String>, prepare: impl Fn(&str) -> anyhow::Result<Command> + 'static) -> Self {
-        Self { name: name.into(), prepare: Box::new(prepare) }
+    pub(super) fn new(
+        name: impl Into<String>,
+        prepare: impl Fn(&str) -> anyhow::Result<Command> + 'static,
+    ) -> Self {
+        Self { name: name.into(), seeding: Seeding::Run, prepare: Box::new(prepare) }
+    }
+
+    fn without_seed(
+        name: impl Into<String>,
+        prepare: impl Fn() -> anyhow::Result<Command> + 'static,
+    ) -> Self {
+        Self { seeding: Seeding::None, ..Self::new(name, move |_| prepare()) }
     }
 
     fn of_tests(name: impl Into<String>, selection: Selection, is_ignored: bool) -> Self {
@@ -77,7 +99,11 @@ pub(super) fn all() -> anyhow::Result<Vec<Job>> {
 
 fn listed() -> anyhow::Result<Vec<Job>> {
     let properties = Selection::all().only("!package(cadole-tests) & !package(cadole-sim)");
-    let mut jobs = vec![Job::new("rustdoc", rustdoc), Job::of_tests("properties", properties, false)];
+    let mut jobs = vec![
+        Job::without_seed("rustdoc", rustdoc),
+        Job::without_seed("workflows", || Ok(Command::new(tools::actionlint()?))),
+        Job::of_tests("properties", properties, false),
+    ];
     for (name, count, filters, variable) in MORE_CASES {
         let (variable, value) = variable.split_once('=').unwrap_or_default();
         let selection =
@@ -87,10 +113,10 @@ fn listed() -> anyhow::Result<Vec<Job>> {
     for fuzzer in fuzzers::all(&run::root()?)? {
         jobs.push(Job::new(format!("{}-fuzzer", fuzzer.name), move |seed| fuzzer.prepare(seed)));
     }
-    for (program, package) in run::INSTALLED.into_iter().zip(run::INSTALLED_PACKAGES) {
-        jobs.push(Job::new(format!("{program}-compiles-alone"), move |_| Ok(check_alone(package))));
+    for program in run::PACKAGED.concat() {
+        jobs.push(Job::without_seed(format!("{program}-compiles-alone"), move || check_alone(program)));
     }
-    jobs.push(Job::new("packages", |_| deb::lint(&deb::build(run::Profile::Packaged)?)));
+    jobs.push(Job::without_seed("packages", || deb::lint(&deb::build(run::Profile::Packaged)?)));
     jobs.push(Job::new("simulator-plants", |seed| simulator(&["--plants", "--seed", seed])));
     jobs.push(Job::new("journeys", |seed| {
         let mut journeys = Command::new(run::build(run::Profile::Dev, &["cadole-sim"])?.join("cadole-sim"));
@@ -106,16 +132,19 @@ fn listed() -> anyhow::Result<Vec<Job>> {
     }
     let minutes = || CAMPAIGN_MINUTES.to_string();
     for name in numbered("simulator", 60 / CAMPAIGN_MINUTES) {
-        jobs.push(Job::new(name, move |seed| {
+        let job = Job::new(name, move |seed| {
             let seeds = format!("{seed}..{}", u64::MAX);
             simulator(&["--keep-going", "--minutes", &minutes(), "--seeds", &seeds])
-        }));
+        });
+        jobs.push(Job { seeding: Seeding::Campaign, ..job });
     }
     for name in numbered("chaos", 30 / CAMPAIGN_MINUTES) {
         jobs.push(Job::new(name, move |seed| {
             require(Prerequisite::Root, geteuid().is_root())?;
-            require(Prerequisite::ReleasedVersions, env::var_os("CADOLE_RELEASED").is_some())?;
-            let mut chaos = Command::new(chaos::build()?.join(chaos::PROGRAM));
+            let released = folder::directory()?;
+            let has_releases = RELEASES.iter().all(|release| released.join(release.folder()).exists());
+            require(Prerequisite::ReleasedVersions, has_releases)?;
+            let mut chaos = chaos::command()?;
             chaos.args(["--runs", "2", "--jobs", "2", "--minutes", &minutes(), "--seed", seed]);
             Ok(chaos)
         }));
@@ -128,7 +157,8 @@ fn require(prerequisite: Prerequisite, is_met: bool) -> anyhow::Result<()> {
     let name = prerequisite.name();
     ensure!(
         is_met || prerequisite.is_waived(),
-        "the prerequisite `{name}` is missing: provide it, or add it to CADOLE_SKIP"
+        "the prerequisite `{name}` is missing: {}, or add it to CADOLE_SKIP",
+        prerequisite.remedy()
     );
     Ok(())
 }
@@ -137,7 +167,7 @@ fn numbered(name: &str, count: u32) -> impl Iterator<Item = String> {
     (1..=count).map(move |number| if count == 1 { name.to_owned() } else { format!("{name}-{number:02}") })
 }
 
-fn rustdoc(_seed: &str) -> anyhow::Result<Command> {
+fn rustdoc() -> anyhow::Result<Command> {
     let mut cargo = run::cargo_command();
     cargo.args(["doc", "--workspace", run::ANY_COMPILER, "--no-deps", "--all-features", "--keep-going"]);
     rocksdb::lend_compiler(cargo.env("RUSTDOCFLAGS", "-D warnings"));
@@ -145,10 +175,11 @@ fn rustdoc(_seed: &str) -> anyhow::Result<Command> {
 }
 
 /// `cargo install` compiles each program alone, without the features that other packages of the workspace enable.
-fn check_alone(package: &str) -> Command {
+fn check_alone(program: &str) -> anyhow::Result<Command> {
+    let package = run::package_of(program).with_context(|| format!("{program} has no package"))?;
     let mut cargo = run::cargo_command();
-    rocksdb::lend_compiler(cargo.args(["check", package, run::ANY_COMPILER]));
-    cargo
+    rocksdb::lend_compiler(cargo.args(["check", "--package", package, run::ANY_COMPILER]));
+    Ok(cargo)
 }
 
 fn simulator(arguments: &[&str]) -> anyhow::Result<Command> {

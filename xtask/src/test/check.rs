@@ -1,4 +1,4 @@
-//! `cargo xtask check`: the format, clippy, and the quick tests of the changed crates and their dependents.
+//! `cargo xtask check`: the format, the Python files, clippy, and the quick tests of the changed crates and their dependents.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -35,14 +35,17 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     packages::ensure_compilers()?;
     let mut times = Times::default();
     times.step("format", super::format)?;
+    times.step("Python", super::python_lint::check)?;
     times.step("clippy", super::clippy)?;
+    let mut skipped = Vec::new();
     if !quick.is_empty() {
         let selection =
             Selection::of(&workspace, &Vec::from_iter(quick.into_iter().map(Part::whole))).quick();
         let mut nextest = times.step("build the tests", || selection.prepare(false))?;
-        times.step("quick tests", || selection::run(&mut nextest))?;
+        times.step("quick tests", || selection::run(&mut nextest, &mut skipped))?;
     }
     eprintln!("{times}");
+    super::report_skipped(&skipped);
     if !real.is_empty() {
         eprintln!(
             "the change also reaches slow suites, which have not run: cargo xtask test {}",

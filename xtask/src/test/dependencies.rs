@@ -17,12 +17,12 @@ const DENY_VERSION: &str = "0.20.2";
 /// Later versions of `cargo machete` need a newer compiler.
 const MACHETE_VERSION: &str = "0.9.2";
 
-/// Checks all dependencies, and returns a line for each check that was skipped.
+/// Checks all dependencies, and returns a line if the check of advisories was skipped.
 ///
 /// # Errors
 ///
 /// When a dependency breaks a rule, or a tool is missing and cannot be installed.
-pub(super) fn check() -> anyhow::Result<Vec<String>> {
+pub(super) fn check() -> anyhow::Result<Option<String>> {
     let workspace = Workspace::read()?;
     check_features(&workspace)?;
     check_apart()?;
@@ -32,10 +32,10 @@ pub(super) fn check() -> anyhow::Result<Vec<String>> {
     let databases = cargo_home().map(|home| home.join("advisory-dbs"));
     if databases.is_some_and(|dir| fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some())) {
         // Works offline, because a change must not fail when a remote server is unavailable.
-        return deny(&program, &["--locked", "--offline", "check", "advisories"]).map(|()| Vec::new());
+        return deny(&program, &["--locked", "--offline", "check", "advisories"]).map(|()| None);
     }
-    let reason = "the database of security advisories is missing; `cargo deny fetch db` downloads it";
-    Ok(vec![Prerequisite::Advisories.excuse("cargo deny", reason).map_err(anyhow::Error::msg)?])
+    let reason = "the database of security advisories is missing";
+    Prerequisite::Advisories.excuse("cargo deny", reason).map(Some).map_err(anyhow::Error::msg)
 }
 
 /// Programs, single suites and all tests must get the same features. Otherwise cargo compiles a library twice, together with

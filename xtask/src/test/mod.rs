@@ -1,10 +1,12 @@
 //! `cargo xtask test` runs all checks for a change, or the tests that filters name. [`check`] is its quick form.
 
+pub(crate) mod api;
 pub(crate) mod check;
 mod dependencies;
 mod filter;
 mod needs;
 mod python;
+mod python_lint;
 mod selection;
 mod services;
 mod times;
@@ -44,29 +46,40 @@ pub(crate) struct Arguments {
 
 /// Paths in filters are relative to `here`.
 pub(crate) fn run(arguments: &Arguments, here: &Path) -> anyhow::Result<()> {
-    if arguments.filters.is_empty() {
+    let mut skipped = Vec::new();
+    let result = if arguments.filters.is_empty() {
         let mut times = Times::default();
-        let result = everything(&mut times);
+        let result = everything(&mut times, &mut skipped);
         eprintln!("{times}");
-        return result;
+        result
+    } else {
+        let mut nextest = Selection::matching(here, &arguments.filters)?.prepare(arguments.nightly)?;
+        selection::run(nextest.args(&arguments.nextest), &mut skipped)
+    };
+    // After a failed step, nobody knows which of the later tests would have been skipped.
+    if result.is_ok() || !skipped.is_empty() {
+        report_skipped(&skipped);
     }
-    let mut nextest = Selection::matching(here, &arguments.filters)?.prepare(arguments.nightly)?;
-    selection::run(nextest.args(&arguments.nextest))
+    result
 }
 
-/// Runs all steps, and ends after the first one that fails. The last lines name the checks that were skipped.
-fn everything(times: &mut Times) -> anyhow::Result<()> {
+/// Runs all steps, and ends after the first one that fails. `skipped` gets a line for each check that lacked a prerequisite.
+fn everything(times: &mut Times, skipped: &mut Vec<String>) -> anyhow::Result<()> {
     packages::ensure()?;
     times.step("format", format)?;
-    let skipped = times.step("dependencies", dependencies::check)?;
+    times.step("Python", python_lint::check)?;
+    skipped.extend(times.step("dependencies", dependencies::check)?);
     times.step("clippy", clippy)?;
+    skipped.extend(times.step("public API", api::check)?);
     let all = Selection::all().with(prerequisites::PYTHON_TESTS, "");
     let mut nextest = times.step("build tests, programs and services", || all.prepare(false))?;
     let examples = ["test", "--workspace", run::ANY_COMPILER, "--doc", "--quiet"];
     times.step("examples in the documentation", || run::cargo(&examples, &[]))?;
-    times.step("tests, simulator, chaos", || selection::run(&mut nextest))?;
-    skipped.iter().for_each(|line| eprintln!("{line}"));
-    Ok(())
+    times.step("tests, simulator, chaos", || selection::run(&mut nextest, skipped))
+}
+
+fn report_skipped(lines: &[String]) {
+    eprint!("{}", prerequisites::summary(&lines.join("\n")));
 }
 
 fn format() -> anyhow::Result<()> {

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::selection::Test;
 use super::services;
 use crate::packages::{self, install};
-use crate::{chaos, run, tools};
+use crate::{run, tools};
 
 /// Provides programs, in the directory of Cadole's own if they are not installed.
 type Provide = fn(&Path) -> anyhow::Result<()>;
@@ -37,7 +37,7 @@ const NEEDS: [(&str, Provide); 13] = [
 const PROGRAMS: [(&str, &[&str]); 4] = [
     ("clusters campaigns::chaos", &run::INSTALLED),
     ("clusters::{encryption,released,vault}", &[run::LAUNCHER]),
-    ("campaigns::chaos", &[chaos::PROGRAM]),
+    ("campaigns::chaos", &[run::CHAOS]),
     ("campaigns::simulator", &["cadole-sim"]),
 ];
 

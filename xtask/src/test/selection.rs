@@ -5,12 +5,13 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use serde::Deserialize;
 
 use super::filter::{self, Part};
 use super::needs;
 use super::workspace::{REAL, Workspace};
+use crate::release::folder;
 use crate::{packages, rocksdb, run, tools};
 
 /// The version that is compiled if nextest is neither installed nor at hand from conda-forge.
@@ -126,12 +127,7 @@ impl Selection {
         tests.retain(|test| test.is_real);
         needs::provide(&tests)?;
         let mut command = self.nextest("run")?;
-        // Each test runs in the directory of its package.
-        if let Some(released) = std::env::var_os("CADOLE_RELEASED") {
-            let absolute = fs::canonicalize(&released)
-                .with_context(|| format!("CADOLE_RELEASED={}", released.display()))?;
-            command.env("CADOLE_RELEASED", absolute);
-        }
+        command.env(prerequisites::RELEASED_DIRECTORY, folder::directory()?);
         command.args(with_nightly.then_some("--run-ignored=all"));
         Ok(command)
     }
@@ -152,11 +148,11 @@ impl Selection {
     }
 }
 
-/// Runs the command of [`Selection::prepare`], and then names the tests that were skipped.
-pub(super) fn run(nextest: &mut Command) -> anyhow::Result<()> {
-    let skipped = tempfile::NamedTempFile::new()?;
-    let status = nextest.env(prerequisites::SKIPPED_FILE, skipped.path()).status()?;
-    eprint!("{}", fs::read_to_string(skipped.path())?);
+/// Runs the command of [`Selection::prepare`], and adds a line to `skipped` for each test that lacked a prerequisite.
+pub(super) fn run(nextest: &mut Command, skipped: &mut Vec<String>) -> anyhow::Result<()> {
+    let reports = tempfile::NamedTempFile::new()?;
+    let status = nextest.env(prerequisites::SKIPPED_FILE, reports.path()).status()?;
+    skipped.extend(fs::read_to_string(reports.path())?.lines().map(str::to_owned));
     ensure!(status.success(), "not all tests have passed: `cargo xtask test NAME` repeats one");
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! The packages of the workspace and their test programs, as cargo describes them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -24,8 +24,16 @@ pub(super) struct Workspace {
 pub(super) struct Package {
     pub(super) name: String,
     pub(super) manifest_path: PathBuf,
+    pub(super) features: BTreeMap<String, Vec<String>>,
     dependencies: Vec<Dependency>,
     targets: Vec<Target>,
+}
+
+impl Package {
+    /// The name of the package's library.
+    pub(super) fn library(&self) -> Option<&str> {
+        self.targets.iter().find(|target| target.kind == ["lib"]).map(|target| &*target.name)
+    }
 }
 
 #[derive(Deserialize)]
@@ -103,10 +111,9 @@ impl Workspace {
 
     /// Selects the packages without a library. They ask for all features of the workspace: see `xtask/features`.
     pub(super) fn feature_arguments(&self) -> Vec<String> {
-        let has_no_library = |package: &&Package| package.targets.iter().all(|target| target.kind != ["lib"]);
         self.packages
             .iter()
-            .filter(has_no_library)
+            .filter(|package| package.library().is_none())
             .map(|package| format!("--package={}", package.name))
             .collect()
     }

@@ -179,7 +179,8 @@ fn messages_and_pages_name_real_commands() {
     let sources = CRATES.iter().flat_map(|name| files(&root.join(name).join("src"), "rs"));
     let sources =
         sources.filter(|path| !path.ends_with("typed.rs")).map(|path| (strings_of(&read(&path)), path));
-    let pages = files(&root.join("docs"), "md").into_iter().chain([root.join("README.md")]);
+    let top_pages = ["README.md", "CHANGELOG.md", "SECURITY.md"].map(|name| root.join(name));
+    let pages = files(&root.join("docs"), "md").into_iter().chain(top_pages);
     let pages = pages.map(|path| (typed_in(&read(&path)), path));
     let (mut seen, mut wrong) = (0, Vec::new());
     for (text, path) in sources.chain(pages) {
