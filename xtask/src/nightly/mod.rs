@@ -1,10 +1,12 @@
 //! `cargo xtask nightly` runs the slow tests as short [`jobs`]. It goes on after a failure, and keeps [`records`], so that
-//! several short runs do the work of a long one.
+//! several short runs do the work of a long one. Each job gets a fresh seed, and [`failures`] keeps the seeds that fail.
 
+mod failures;
 mod fuzzers;
 mod jobs;
 mod records;
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -15,7 +17,8 @@ use clap::{Args, value_parser};
 use rustix::process::{Signal, kill_process};
 
 use crate::{cache, procfs, run, sim};
-use jobs::Job;
+use failures::{Failure, Failures};
+use jobs::{Job, Seeding};
 use records::Records;
 
 /// A job that runs longer has failed. The time for compiling and installing does not count.
@@ -38,62 +41,160 @@ pub(crate) struct Arguments {
     /// The seed of the random cases, to repeat a failure. Default: a fresh one for each job.
     #[arg(long)]
     seed: Option<u64>,
-    /// Show the jobs in the order in which they would run, with their last pass.
+    /// Show the jobs in the order in which they would run, with their last pass, and the failed seeds that are not fixed.
     #[arg(long, conflicts_with_all = ["budget", "seed"])]
     list: bool,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let dir =
-        cache::dir("nightly").context("there is no directory for the records: set HOME or XDG_CACHE_HOME")?;
-    let records = Records::new(dir);
-    let mut jobs = jobs::all()?;
-    for name in &arguments.names {
-        let is_known = jobs.iter().any(|job| job.name.contains(name));
-        ensure!(is_known, "no job has {name:?} in its name: `cargo xtask nightly --list` shows all");
-    }
-    jobs.retain(|job| {
-        arguments.names.is_empty() || arguments.names.iter().any(|name| job.name.contains(name))
-    });
+    let records = Records::new(cache::dir("nightly").context("set HOME or XDG_CACHE_HOME, for the records")?);
+    let failures =
+        cache::lasting_dir("failed-seeds").context("set HOME or XDG_STATE_HOME, for failed seeds")?;
+    let failures = Failures::new(failures);
+    let all_jobs = jobs::all()?;
+    let mut jobs = select(&all_jobs, &arguments.names)?;
     jobs.sort_by_cached_key(|job| records.read(&job.name).rank());
     if arguments.list {
         println!("{}", records.table(jobs.iter().map(|job| job.name.as_str())));
+        if let Some(report) = failures.report()? {
+            println!("\n{report}");
+        }
         return Ok(());
     }
-    let commit = run::output(&mut run::words("git describe --always --dirty"))?;
+    let commit = run::output(&mut run::words("git describe --always --dirty --abbrev=12"))?.trim().to_owned();
+    let night = Night { records, failures, commit };
     let budget = arguments.budget.map_or(Duration::MAX, Duration::from_mins);
     let began = Instant::now();
+    // A run with a given seed repeats one failure, and has nothing to do with the others.
+    let has_fresh_seeds = arguments.seed.is_none();
+    if has_fresh_seeds {
+        night.confirm_fixes(&all_jobs, &failures::fixed_seeds()?)?;
+    }
     let mut passed = 0;
     let mut failed = Vec::new();
     for job in &jobs {
-        let record = records.read(&job.name);
-        if began.elapsed().as_secs() + record.expected_s() > budget.as_secs() {
+        if began.elapsed().as_secs() + night.records.read(&job.name).expected_s() > budget.as_secs() {
             continue;
         }
         let seed = arguments.seed.map_or_else(sim::fresh_seed, Ok)?;
-        let log = records.log(&job.name);
-        eprintln!("\nnightly: {} begins with seed {seed}; its log is {}", job.name, log.display());
-        let result = perform(job, seed, &log);
-        records.write(&job.name, &record.after(commit.trim(), result.as_ref().ok().copied()))?;
-        match result {
-            Ok(took) => {
-                eprintln!("nightly: {} passed in {} s", job.name, took.as_secs());
-                passed += 1;
-            }
-            Err(error) => {
-                eprintln!("nightly: {} FAILED: {error:#}", job.name);
-                failed.push(format!("  cargo xtask nightly {} --seed {seed}", job.name));
-            }
+        let outcome = night.perform(job, seed)?;
+        if outcome == Outcome::Passed {
+            passed += 1;
+            continue;
+        }
+        failed.push(format!("  {}", night.failure(job, seed).command()));
+        if outcome == Outcome::Failed && has_fresh_seeds {
+            night.keep_failed_seeds(job, seed)?;
         }
     }
     let left = jobs.len() - passed - failed.len();
     println!("nightly: {passed} passed, {} failed, {left} left for the next run", failed.len());
-    ensure!(failed.is_empty(), "these commands repeat the failed jobs:\n{}", failed.join("\n"));
+    let mut problems = Vec::new();
+    if !failed.is_empty() {
+        problems.push(format!("these commands repeat the failed jobs:\n{}", failed.join("\n")));
+    }
+    if has_fresh_seeds && let Some(report) = night.failures.report()? {
+        problems.push(report.to_string());
+    }
+    ensure!(problems.is_empty(), "{}", problems.join("\n"));
     Ok(())
 }
 
-fn perform(job: &Job, seed: u64, log: &Path) -> anyhow::Result<Duration> {
-    let mut command = job.prepare(seed)?;
+/// The jobs with one of these texts in their names. Without a text, all jobs.
+fn select<'a>(jobs: &'a [Job], texts: &[String]) -> anyhow::Result<Vec<&'a Job>> {
+    for text in texts {
+        let is_known = jobs.iter().any(|job| job.name.contains(text));
+        ensure!(is_known, "no job has {text:?} in its name: `cargo xtask nightly --list` shows all");
+    }
+    Ok(jobs
+        .iter()
+        .filter(|job| texts.is_empty() || texts.iter().any(|text| job.name.contains(text)))
+        .collect())
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    Passed,
+    Failed,
+    /// The job could not be built, or its tools not be installed. That says nothing about its seed.
+    NotStarted,
+}
+
+/// A run of jobs on one commit.
+struct Night {
+    records: Records,
+    failures: Failures,
+    commit: String,
+}
+
+impl Night {
+    /// Runs a job, and records and prints its result.
+    fn perform(&self, job: &Job, seed: u64) -> anyhow::Result<Outcome> {
+        let log = self.records.log(&job.name);
+        eprintln!("\nnightly: {} begins with seed {seed}; its log is {}", job.name, log.display());
+        let (result, outcome_of_error) = match job.prepare(seed) {
+            Ok(command) => (run_as_job(command, &log), Outcome::Failed),
+            Err(error) => (Err(error), Outcome::NotStarted),
+        };
+        let record = self.records.read(&job.name).after(&self.commit, result.as_ref().ok().copied());
+        self.records.write(&job.name, &record)?;
+        match result {
+            Ok(took) => {
+                eprintln!("nightly: {} passed in {} s", job.name, took.as_secs());
+                Ok(Outcome::Passed)
+            }
+            Err(error) => {
+                eprintln!("nightly: {} FAILED: {error:#}", job.name);
+                Ok(outcome_of_error)
+            }
+        }
+    }
+
+    fn failure(&self, job: &Job, seed: u64) -> Failure {
+        Failure { job: job.name.clone(), seed, commit: self.commit.clone() }
+    }
+
+    /// Keeps the seeds of a job that has just failed, and returns them.
+    fn keep_failed_seeds(&self, job: &Job, first_seed: u64) -> anyhow::Result<BTreeSet<u64>> {
+        let log = self.records.log(&job.name);
+        let mut seeds = match job.seeding {
+            Seeding::None => return Ok(BTreeSet::new()),
+            Seeding::Run => BTreeSet::new(),
+            Seeding::Campaign => sim::failed_seeds_in_log(&String::from_utf8_lossy(&fs::read(&log)?)),
+        };
+        if seeds.is_empty() {
+            seeds.insert(first_seed);
+        }
+        for seed in &seeds {
+            self.failures.keep(&self.failure(job, *seed), &log)?;
+        }
+        Ok(seeds)
+    }
+
+    /// Repeats each kept failure that a commit declares as fixed, and forgets it if it passes now.
+    fn confirm_fixes(&self, jobs: &[Job], fixed_seeds: &BTreeSet<u64>) -> anyhow::Result<()> {
+        for failure in self.failures.all()? {
+            if fixed_seeds.contains(&failure.seed) && self.passes_now(jobs, &failure)? {
+                eprintln!("nightly: seed {} of {} is fixed", failure.seed, failure.job);
+                self.failures.forget(&failure)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn passes_now(&self, jobs: &[Job], failure: &Failure) -> anyhow::Result<bool> {
+        // If the job was renamed or removed, only the word of the commit is left.
+        let Some(job) = jobs.iter().find(|job| job.name == failure.job) else { return Ok(true) };
+        Ok(match self.perform(job, failure.seed)? {
+            Outcome::Passed => true,
+            // A campaign goes on with the next seeds, which can fail for other reasons.
+            Outcome::Failed => !self.keep_failed_seeds(job, failure.seed)?.contains(&failure.seed),
+            Outcome::NotStarted => false,
+        })
+    }
+}
+
+fn run_as_job(mut command: Command, log: &Path) -> anyhow::Result<Duration> {
     // A job that has skipped its tests must not be recorded as passed, unless CADOLE_SKIP allows it.
     command.env("CADOLE_SKIP", std::env::var("CADOLE_SKIP").unwrap_or_else(|_| "simd".to_owned()));
     run_within(command.env("CI", "true"), Duration::from_mins(JOB_MINUTES_MAX), log)
@@ -148,5 +249,47 @@ mod tests {
         let daemon = format!("exec 9>{}; flock 9; setsid sleep 600 & sleep 1", lock.path().display());
         assert!(outcome(&daemon, 60_000).is_ok());
         run::check(run::words("flock --wait 60").arg(lock.path()).arg("true")).expect("the daemon has ended");
+    }
+
+    /// A failed seed outlasts passes with other seeds. It goes only when a commit declares its fix, and the seed then passes.
+    #[test]
+    fn a_failed_seed_stays_until_its_fix_is_confirmed() -> anyhow::Result<()> {
+        let records = tempfile::tempdir()?;
+        let failures = tempfile::tempdir()?;
+        let night = Night {
+            records: Records::new(records.path().to_owned()),
+            failures: Failures::new(failures.path().to_owned()),
+            commit: "0a1b".to_owned(),
+        };
+        let job = |script: &'static str| {
+            Job::new("job", move |seed| {
+                let mut shell = run::words("sh -c");
+                shell.arg(script).env("SEED", seed);
+                Ok(shell)
+            })
+        };
+        let kept =
+            || Vec::from_iter(night.failures.all().expect("readable").iter().map(|failure| failure.seed));
+        let faulty = "test $SEED != 7";
+        assert_eq!(night.perform(&job(faulty), 7)?, Outcome::Failed);
+        night.keep_failed_seeds(&job(faulty), 7)?;
+        assert_eq!(night.perform(&job(faulty), 8)?, Outcome::Passed);
+        night.confirm_fixes(&[job("true")], &BTreeSet::from([8]))?;
+        assert_eq!(kept(), [7], "no commit declares the fix");
+        night.confirm_fixes(&[job(faulty)], &BTreeSet::from([7]))?;
+        assert_eq!(kept(), [7], "the fix does not work");
+        night.confirm_fixes(&[job("true")], &BTreeSet::from([7]))?;
+        assert!(kept().is_empty());
+
+        let finds_two =
+            job("echo 'seeds from 20'; echo 'seed 23: crash: x'; echo 'seed 41: crash: y'; exit 4");
+        let campaign = Job { seeding: Seeding::Campaign, ..finds_two };
+        assert_eq!(night.perform(&campaign, 20)?, Outcome::Failed);
+        night.keep_failed_seeds(&campaign, 20)?;
+        assert_eq!(kept(), [23, 41]);
+        let finds_another = Job { seeding: Seeding::Campaign, ..job("echo 'seed 30: crash: z'; exit 4") };
+        night.confirm_fixes(&[finds_another], &BTreeSet::from([23]))?;
+        assert_eq!(kept(), [30, 41]);
+        Ok(())
     }
 }

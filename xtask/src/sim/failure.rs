@@ -1,5 +1,6 @@
 //! Describes a broken promise for developers: the violation, the last events, and the command to repeat it.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -74,6 +75,12 @@ pub(crate) fn in_a_line(seed: u64, finding: &Finding) -> String {
     format!("seed {seed}: {}: {}: {}", finding.kind, finding.checker, shortened(&finding.text))
 }
 
+/// The seeds of the lines of [`in_a_line`] in the output of a campaign. A campaign prints them at once, so even one that was
+/// killed has them.
+pub(crate) fn seeds_in_log(log: &str) -> BTreeSet<u64> {
+    log.lines().filter_map(|line| line.strip_prefix("seed ")?.split_once(": ")?.0.parse().ok()).collect()
+}
+
 fn shortened(line: &str) -> String {
     match line.char_indices().nth(LINE_MAX) {
         Some((end, _)) => format!("{} …", &line[..end]),
@@ -126,6 +133,15 @@ mod tests {
         assert_eq!(promise(&listed, "raft"), "one leader (r; f)");
         assert_eq!(promise(&listed, "raft log"), "other (r; f)");
         assert!(promise(&listed, "none").contains("every run"));
+    }
+
+    /// The nightly run finds the failed seeds in the lines that a campaign prints.
+    #[test]
+    fn failed_seeds_are_found_in_a_log() {
+        let finding = Finding { kind: Kind::Crash, checker: "c".into(), text: "seed 5: x".into(), at_ms: 0 };
+        let log =
+            format!("seeds from 3, 2 at a time\n{}\n1 of 9 seeds broke a promise", in_a_line(8, &finding));
+        assert_eq!(seeds_in_log(&log), BTreeSet::from([8]));
     }
 
     /// Long lines are truncated between characters.

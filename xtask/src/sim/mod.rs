@@ -42,6 +42,7 @@ use program::Program;
 use seeds::{SeedRange, Seeds};
 use stop::Stop;
 
+pub(crate) use failure::seeds_in_log as failed_seeds_in_log;
 pub(crate) use seeds::fresh as fresh_seed;
 
 /// The default duration of a campaign.
@@ -80,7 +81,7 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Runs the checks for every change: determinism, the canary, the planted bugs, fresh seeds of the commit.
+    /// Runs the checks for every change: determinism, the canary, the planted bugs, and 55 fixed seeds.
     Ci,
 }
 
