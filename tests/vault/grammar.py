@@ -1,11 +1,12 @@
-"""The commands, arguments and flags of a `clusterctl`, as its help lists them."""
+"""The commands, arguments and flags of a program, as its help lists them."""
 
 import dataclasses
+import os
 import re
 import subprocess
 
-# The released program accepts these commands, but its help omits them.
-HIDDEN = ["manual", "s3 sealing-key ls"]
+# The released programs accept these commands, but their help omits them.
+HIDDEN = {"clusterctl": ["manual", "s3 sealing-key ls"], "cadoled": ["manual"]}
 
 
 def ask_for_help(program, words):
@@ -48,10 +49,15 @@ class Command:
         self.needs_subcommand = usage.endswith("<COMMAND>")
         self.required_count = len(re.findall(r" <", re.sub(r"<\S*--.*?>(?= |$)", "<ONE-OF>", usage)))
         self.subcommands = [word for word in re.findall(r"(?m)^  (\S+)", self.section("Commands")) if word != "help"]
+        # From 0.4.0 on, the first page of `clusterctl` has a line for each task, with commas between its commands.
+        for line in self.section("Commands, by task").splitlines():
+            self.subcommands += line.rpartition(":")[2].replace(",", " ").split()
+        assert self.subcommands or not self.needs_subcommand, f"the help lists its commands in an unknown layout: {self.help}"
         self.arguments = [Parameter.parse(entry) for entry in re.findall(r"(?m)^  [<\[].*(?:\n {7,}.*)*", self.section("Arguments"))]
         flags = map(Parameter.parse, re.findall(r"(?m)^ {2,6}-.*(?:\n {7,}.*)*", self.help))
         self.flags = {spelling: flag for flag in flags for spelling in flag.names}
-        assert "--json" in self.flags, f"the help has an unknown layout: {self.help}"
+        known_flag = "--json" if os.path.basename(program) == "clusterctl" else "--help"
+        assert known_flag in self.flags, f"the help has an unknown layout: {self.help}"
 
     def section(self, title):
         return self.help.partition(f"\n{title}:\n")[2].partition("\n\n")[0]
@@ -59,7 +65,7 @@ class Command:
 
 def commands(program):
     """All commands of a released program."""
-    names = ["", *HIDDEN]
+    names = ["", *HIDDEN.get(os.path.basename(program), [])]
     while names:
         command = Command(program, names.pop())
         names += [f"{command.name} {word}".strip() for word in command.subcommands]

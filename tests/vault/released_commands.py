@@ -1,4 +1,4 @@
-"""Scripts for a released `clusterctl` keep working. RELEASED names the directory with the released programs."""
+"""Scripts for the released programs keep working. RELEASED names the directory with the released programs."""
 
 import concurrent.futures
 import json
@@ -11,7 +11,7 @@ from grammar import Command, ask_for_help, commands
 from sites import run
 
 RELEASED = f"{os.environ['RELEASED']}/clusterctl"
-CURRENT = shutil.which("clusterctl")
+PROGRAMS = ["clusterctl", "cadoled", "cadole-s3", "cadole-portal"]
 
 # The released commands whose output is not compared, with the reasons.
 NOT_COMPARED = {
@@ -23,29 +23,33 @@ NOT_COMPARED = {
 # These commands report measurements or work in the background, so a list may be empty or a value null in only one of two runs.
 VARYING = (
     *["status", "health", "energy", "whatif", "bench", "group ls", "s3 key ls", "meta add", "meta ls", "meta lead", "meta rm"],
-    *["node", "disk", "scrub", "task", "rebalance", "restore", "bucket rm"],
+    *["node", "disk", "scrub", "task", "rebalance", "restore", "tenant restore", "bucket rm", "recode", "maintenance"],
 )
 
 
 class Grammar(unittest.TestCase):
     def test_each_command_and_flag_is_accepted(self):
-        for old in commands(RELEASED):
-            with self.subTest(command=old.name):
-                new = Command(CURRENT, old.name)
+        for name in PROGRAMS:
+            self.compare_program(f"{os.environ['RELEASED']}/{name}", shutil.which(name))
+
+    def compare_program(self, released, current):
+        for old in commands(released):
+            with self.subTest(program=current, command=old.name):
+                new = Command(current, old.name)
                 self.assertLessEqual(new.required_count, old.required_count, "more arguments are required")
                 self.assertGreaterEqual(len(new.arguments), len(old.arguments), "an argument is gone")
                 for argument, successor in zip(old.arguments, new.arguments):
-                    self.compare(old.name, argument, successor)
+                    self.compare(current, old.name, argument, successor)
                 for name, flag in old.flags.items():
-                    self.compare(f"{old.name} {name}", flag, new.flags.get(name))
+                    self.compare(current, f"{old.name} {name}", flag, new.flags.get(name))
 
-    def compare(self, words, old, new):
+    def compare(self, current, words, old, new):
         """A form that the current help omits may be a hidden alias, so the parser decides."""
         for choice in set(old.choices) - set(new.choices if new else []):
-            self.assertEqual(ask_for_help(CURRENT, f"{words} {choice}").stderr, "")
+            self.assertEqual(ask_for_help(current, f"{words} {choice}").stderr, "")
         if new is None:
             # The parser objects to the value only if it knows the flag.
-            self.assertRegex(ask_for_help(CURRENT, f"{words}=1" if old.takes_value else words).stderr, "^$|invalid value '1'")
+            self.assertRegex(ask_for_help(current, f"{words}=1" if old.takes_value else words).stderr, "^$|invalid value '1'")
             return
         self.assertEqual(new.takes_value, old.takes_value, words)
         for name in ["is_repeatable", "default", "variable"]:
