@@ -1,4 +1,4 @@
-"""Operators type each command of `clusterctl` 0.3.0 with `--json`. The outputs go to the file that STEPS names.
+"""Operators type each command of a released `clusterctl` with `--json`. The outputs go to the file that STEPS names.
 
 released_commands.py takes the tour with the released and with the current programs. Each step states its exit status.
 """
@@ -9,6 +9,7 @@ import os
 import pathlib
 import shutil
 
+from release import VERSION
 from sites import FAILED, META, NEEDS_APPROVAL, PROBLEM, SECOND_NODE, TENANT, TwoSites, create_network, eventually
 from tenant import Tenant
 
@@ -16,6 +17,8 @@ NOT_FOUND = 3
 CANNOT_STOP = 5
 BACKUP = "backups --key-file backup.key"
 DISKS = "node-1/disk-0 node-1/disk-1 node-1/disk-2"
+# These commands have the given noun in front from 0.4.0 on.
+NOUNS = {**dict.fromkeys(["freeze", "thaw", "incident", "restore", "purge"], "tenant"), "undelete": "object", "salvage": "meta"}
 
 
 def setUpModule():
@@ -24,6 +27,12 @@ def setUpModule():
 
 def now():
     return datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds")
+
+
+def as_released(line):
+    """The line with the name that the help of the release has for its command."""
+    noun = NOUNS.get(line.split()[0])
+    return f"{noun} {line}" if noun and VERSION >= (0, 4, 0) else line
 
 
 def documents(text):
@@ -37,6 +46,7 @@ def documents(text):
 class Tour(TwoSites):
     def step(self, line, status=0, site=None, user="alice"):
         """Records the output of a command, and returns its last document."""
+        line = as_released(line)
         done = (site or self.main).run(f"clusterctl --config {user}.toml --json {line}", status)
         output = list(documents(done.stdout))
         self.recorded.append({"line": line, "output": output, "has_result": bool(output) and done.returncode not in [FAILED, NOT_FOUND]})
@@ -46,6 +56,9 @@ class Tour(TwoSites):
         for line in lines:
             self.step(line, **options)
 
+    def wait_for_disks(self, site, count):
+        eventually("the disks are up", lambda: [disk["health"] for disk in site.json("disk ls")] == ["up"] * count)
+
     def test_all_commands(self):
         self.recorded = []
         self.began = now()
@@ -54,6 +67,9 @@ class Tour(TwoSites):
         self.names()
         self.objects()
         self.gateway()
+        if VERSION >= (0, 4, 0):
+            self.public_access()
+            self.profiles()
         self.locks()
         self.incident()
         self.keys()
@@ -62,6 +78,11 @@ class Tour(TwoSites):
         self.tasks()
         self.protection()
         self.recovery()
+        self.add_node()
+        if VERSION >= (0, 4, 0):
+            self.devices()
+            self.maintenance()
+            self.recoding()
         self.hardware()
         self.metadata_servers()
         pathlib.Path(os.environ["STEPS"]).write_text(json.dumps(self.recorded))
@@ -105,6 +126,22 @@ class Tour(TwoSites):
         member = self.step(f"portal invite {TENANT} Camille --role administrator --url https://portal.test")["id"]
         self.steps("portal members", f"portal revoke --since {self.began} --dry-run", f"portal remove {TENANT} {member}")
         self.step(f"portal revoke --since {self.began} --yes")
+
+    def public_access(self):
+        """The bucket `share` stays public, so that later listings and plans have its public part."""
+        self.steps("bucket public files --allow", "bucket public files --withdraw", "bucket public share --allow")
+        statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::share/open/*"}
+        self.tenant.s3.put_bucket_policy(Bucket="share", Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+        self.steps("bucket public share", "bucket ls")
+
+    def profiles(self):
+        """A larger failure domain needs another node. The main site has to keep a single one until its recovery."""
+        second = self.second
+        second.add_node(2, SECOND_NODE, 1)
+        self.wait_for_disks(second, 5)
+        self.step("profile create spare --k 1 --m 1 --failure-domain disk", site=second)
+        change = "profile set spare --failure-domain node"
+        self.steps(f"{change} --dry-run", f"{change} --yes", "profile rm spare --yes", site=second)
 
     def locks(self):
         self.steps("lock bucket locked --mode governance --for 1d --longest 30d --yes", "lock show locked", "object put plan locked/plan")
@@ -188,9 +225,44 @@ class Tour(TwoSites):
         main.retry("prove")
         self.steps("salvage --prefix late --dry-run", "salvage --prefix late --yes")
 
-    def hardware(self):
+    def add_node(self):
         self.main.add_node(2, SECOND_NODE, 3)
-        eventually("the new disks are up", lambda: [disk["health"] for disk in self.main.json("disk ls")] == ["up"] * 6)
+        self.wait_for_disks(self.main, 6)
+
+    def devices(self):
+        """A copy of sysfs describes the file system of the site as a disk in the bay of an enclosure."""
+        sysfs = self.main.dir / "sys"
+        device = sysfs / "block/sdb/device"
+        bay = sysfs / "class/enclosure/0:0:9:0/Slot 03"
+        for directory in [device, bay, sysfs / "dev/block"]:
+            directory.mkdir(parents=True)
+        (device / "model").write_text("ST12000NM002G\n")
+        (device / "vpd_pg80").write_bytes(b"\0\0\0\x06ZL2ABC")
+        (device / "enclosure_device:Slot 03").symlink_to(bay)
+        (bay / "locate").write_text("0\n")
+        number = sysfs.stat().st_dev
+        (sysfs / f"dev/block/{os.major(number)}:{os.minor(number)}").symlink_to(device.parent)
+        self.main.kill("node-2")
+        self.main.launch(f"set node-2 node.sysfs='{sysfs}'")
+        self.main.start_daemons("node-2")
+        self.main.retry("disk locate 4 --off")
+        self.wait_for_disks(self.main, 6)
+        self.steps("disk locate 4", "disk show 4", "disk ls")
+
+    def maintenance(self):
+        self.steps("maintenance start node 2 --for 1h --reason fans --force", "maintenance ls", "node ls", "maintenance end node 2")
+        self.steps("node confirm 2", "node limit --repairs 200MB/s --moves 100MB/s", "node limit", "node limit --reset")
+
+    def recoding(self):
+        prices = "--disk-price 300 --node-price 5000 --kwh-price 0.2 --carbon-per-tb 20 --carbon-per-kwh 50"
+        self.step(f"plan --data 1.8PB --objects 1e8 --racks 6 --disk-size 20TB --growth 15 --vault-days 30 {prices}")
+        # This profile fits on the first node, so the second one can be removed later.
+        self.steps("profile create copies --k 1 --m 2 --failure-domain disk", "bucket set share --profile copies")
+        self.step("recode --bucket files --to copies --dry-run")
+        task = self.step("recode --bucket files --to copies --no-wait --yes")["task"]["id"]
+        self.steps(f"task show {task}", f"task cancel {task}")
+
+    def hardware(self):
         slowly = "--limit 1KB/s --no-wait --yes"
         self.steps("rebalance --dry-run", f"rebalance {slowly}", "rebalance pause", "rebalance status", "rebalance resume", "rebalance cancel")
         for part in ["node", "disk"]:
