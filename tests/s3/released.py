@@ -9,6 +9,9 @@ import json
 import os
 import random
 import unittest
+import urllib.error
+import urllib.parse
+import urllib.request
 import uuid
 
 import boto3
@@ -20,6 +23,9 @@ KEYS = {"aws_access_key_id": os.environ["AWS_ACCESS_KEY_ID"], "aws_secret_access
 CONFIG = Config(s3={"addressing_style": "path"}, retries={"max_attempts": 3})
 GATEWAYS = [boto3.client("s3", endpoint_url=url, region_name="us-east-1", config=CONFIG, **KEYS) for url in os.environ["ENDPOINTS"].split()]
 PART = 5 << 20
+# The upload that releases from 0.4.0 on leave open, and the size of its only part.
+UNFINISHED = {"Bucket": "plain", "Key": "unfinished"}
+UNFINISHED_BYTES = 150_000
 
 
 def customers(key):
@@ -28,6 +34,20 @@ def customers(key):
 
 def tags(s3, **name):
     return {tag["Key"]: tag["Value"] for tag in s3.get_object_tagging(**name)["TagSet"]}
+
+
+def stored_versions():
+    with open(os.environ["VERSIONS"], encoding="utf-8") as lines:
+        return [json.loads(line) for line in lines]
+
+
+def read_anonymously(s3, path):
+    """The status of a get without a signature, and the SHA-256 of the bytes if it has succeeded."""
+    try:
+        with urllib.request.urlopen(f"{s3.meta.endpoint_url}/{urllib.parse.quote(path)}") as answer:
+            return answer.status, hashlib.sha256(answer.read()).hexdigest()
+    except urllib.error.HTTPError as error:
+        return error.code, None
 
 
 class Case(unittest.TestCase):
@@ -63,13 +83,14 @@ class Stored(Case):
             found["parts"] = s3.head_object(**name, **secret, PartNumber=1)["PartsCount"]
         if "tags" in expected:
             found["tags"] = tags(s3, **name)
+        if "public" in expected:
+            found["public"] = read_anonymously(s3, f"demo_{bucket}/{key}") == (200, found["sha256"])
         if "lock" in expected:
             self.refused("AccessDenied", s3.delete_object, **name)
         return found, {"encryption": None, "lock": None, **expected}
 
     def test_each_version_is_unchanged(self):
-        with open(os.environ["VERSIONS"], encoding="utf-8") as lines:
-            versions = [json.loads(line) for line in lines]
+        versions = stored_versions()
         self.assertTrue(versions)
         for s3 in GATEWAYS:
             for version in versions:
@@ -83,6 +104,38 @@ class Stored(Case):
             self.assertEqual(s3.get_bucket_versioning(Bucket="versioned")["Status"], "Enabled")
             rules = s3.get_bucket_lifecycle_configuration(Bucket="versioned")["Rules"]
             self.assertEqual([rule.get("Filter", rule)["Prefix"] for rule in rules], ["tmp/"])
+
+    def test_anonymous_readers_get_only_the_public_objects(self):
+        versions = stored_versions()
+        public = {version["key"]: version["sha256"] for version in versions if version.get("public")}
+        if not public:
+            self.skipTest("releases have public objects from 0.4.0 on")
+        private = [f"demo_{version['bucket']}/{version['key']}" for version in versions if not version.get("public")]
+        for s3 in GATEWAYS:
+            # The bucket has a short name, too.
+            for bucket in ["demo_public", "public"]:
+                for key, digest in public.items():
+                    self.assertEqual(read_anonymously(s3, f"{bucket}/{key}"), (200, digest), key)
+                self.assertEqual(read_anonymously(s3, f"{bucket}/open/"), (200, public["open/index.html"]), "the index document")
+            for path in [*private, "public/private", "demo_public/"]:
+                self.assertEqual(read_anonymously(s3, path), (403, None), path)
+
+
+class Completion(Case):
+    """An upload is aborted after a week, so the clocks have to show a time in the week after the release wrote its cluster."""
+
+    def test_the_open_upload_is_completed(self):
+        s3 = GATEWAYS[0]
+        [listed] = s3.list_multipart_uploads(Bucket=UNFINISHED["Bucket"])["Uploads"]
+        self.assertEqual(listed["Key"], UNFINISHED["Key"])
+        upload = {**UNFINISHED, "UploadId": listed["UploadId"]}
+        [part] = s3.list_parts(**upload)["Parts"]
+        self.assertEqual((part["PartNumber"], part["Size"]), (1, UNFINISHED_BYTES))
+        self.refused("NoSuchKey", s3.get_object, **UNFINISHED)
+        s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]})
+        _, body = self.read(s3, **UNFINISHED)
+        self.assertEqual((len(body), f'"{hashlib.md5(body).hexdigest()}"'), (UNFINISHED_BYTES, part["ETag"]))
+        self.assertNotIn("Uploads", s3.list_multipart_uploads(Bucket=UNFINISHED["Bucket"]))
 
 
 class Exchange(Case):

@@ -2,34 +2,21 @@
 
 import http.client
 import os
-import pathlib
 import re
 import shutil
-import tempfile
-import time
-import unittest
 import urllib.parse
 
-from archive import CURRENT, METAS, NODES, RELEASED, ArchivedSite, s3_versions, sha256, unpack
+from archive import CURRENT, DAY_MS, METAS, NODES, RELEASED, WithArchives, s3_versions, sha256, stored_buckets, unpack
+from release import VERSION
 from sites import FAILED, create_network, eventually, run
 
 BACKUP_KEY = "--key-file ../records/backup.key"
 TENANT_KEYS = "--tenant-keys ../records/tenant-keys"
-INVITATION_END_MS = 1_799_131_798_516
+INVITATION_MS = 7 * DAY_MS
 
 
 def setUpModule():
     create_network()
-
-
-class WithArchives(unittest.TestCase):
-    def setUp(self):
-        self.home = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
-
-    def site(self, directory, programs):
-        site = ArchivedSite(self.home / directory, programs)
-        self.addCleanup(site.close)
-        return site
 
 
 class Vault(WithArchives):
@@ -39,7 +26,7 @@ class Vault(WithArchives):
         vault = self.site("cluster/vault", CURRENT)
         vault.start(*METAS, *NODES)
         vault.wait_until_readable()
-        self.assertEqual(vault.json("vault verify --all")["buckets"], 6)
+        self.assertEqual(vault.json("vault verify --all")["buckets"], len(stored_buckets()))
         drill = vault.json("vault drill --all --sealing-key s3-1/sealing.key")
         self.assertEqual((drill["tenant_keys"], drill["decrypted"]), (3, 5))
         vault.retry("upgrade finalize --yes")
@@ -58,12 +45,14 @@ class Vault(WithArchives):
         vault.compare_objects()
         vault.ctl("object get files/later later")
         self.assertEqual(sha256(vault.dir / "later"), sha256(source.dir / "later"))
+        if VERSION >= (0, 4, 0):
+            vault.check_tombstone()
 
 
 class Records(WithArchives):
     def test_the_records_of_operators_stay_usable(self):
         unpack(self.home, "cluster", "records")
-        site = self.site("cluster", CURRENT)
+        site = self.site_at_its_date()
         self.verify_proof(site)
         self.salvage_with_exported_keys(site)
         greeting = site.start_dev()
@@ -76,6 +65,11 @@ class Records(WithArchives):
         self.mix_portals(site, re.search(r"http://\S+/development\S+", greeting)[0])
         site.stop()
         self.restore(site)
+        if VERSION >= (0, 4, 0):
+            # The backups have the open upload and the tombstone, but not the recoding. The upgrade is not finalized.
+            site.run_s3_tests("Completion")
+            site.check_tombstone()
+            self.assertNotIn("recode", [task["kind"] for task in site.json("task ls")])
 
     def verify_proof(self, site):
         self.assertEqual(site.json("prove verify ../records/proof.json --ca ca/ca.crt")["report"]["verdict"], "passed")
@@ -91,12 +85,14 @@ class Records(WithArchives):
         self.assertEqual({path.name: sha256(path) for path in (site.dir / "saved/demo/encrypted").iterdir()}, stored)
 
     def find_invitation(self, site):
-        """An invitation is listed for a week. Its record in the audit log stays."""
-        self.assertIn('"dijon": invite "Accueil", as administrator', site.ctl("audit ls --last 100").stdout)
+        """The invitation is listed, and ends a week after its record in the audit log."""
+        records = site.json("audit ls --last 100")
+        [record] = [record for record in records if '"dijon": invite "Accueil", as administrator' in record["detail"]]
         site.ctl("audit verify")
-        invited = [(row["name"], row["expires_ms"]) for row in site.json("portal members dijon")["invitations"]]
-        if time.time() * 1000 < INVITATION_END_MS:
-            self.assertEqual(invited, [("Accueil", INVITATION_END_MS)])
+        [invitation] = site.json("portal members dijon")["invitations"]
+        self.assertEqual(invitation["name"], "Accueil")
+        # The end comes from the clock of `clusterctl`, a moment before the cluster made the record.
+        self.assertAlmostEqual(invitation["expires_ms"], record["time_ms"] + INVITATION_MS, delta=10_000)
 
     def mix_portals(self, site, link):
         """A portal of each version works with a gateway of the other one."""
