@@ -4,6 +4,7 @@
 //! different times. The scripts have networks of their own.
 
 mod gateways;
+mod leftovers;
 mod mixed;
 mod objects;
 mod open;
@@ -35,38 +36,74 @@ fn api_of_the_third_release_compiles() {
     program::run(&mut Command::new(program::path("released-api-3"))).ok();
 }
 
-/// The released vault continues its copy, takes over, and serves all objects, also the encrypted ones.
+/// The released vault continues its copy, takes over, and serves all objects, also the encrypted and the public ones.
 #[test]
-fn the_vault_takes_over() {
+fn the_vault_of_0_4_takes_over() {
+    run_script("0.4.0", "released_files.Vault");
+}
+
+#[test]
+fn the_vault_of_0_3_takes_over() {
     run_script("0.3.0", "released_files.Vault");
 }
 
 /// The backups, the exported keys, the proof and the invitation stay usable. Portals and gateways may differ by a version.
 #[test]
-fn records_and_portals_stay_usable() {
+fn records_and_portals_of_0_4_stay_usable() {
+    run_script("0.4.0", "released_files.Records");
+}
+
+#[test]
+#[ignore = "nightly: the same script runs with 0.4.0 on each change"]
+fn records_and_portals_of_0_3_stay_usable() {
     run_script("0.3.0", "released_files.Records");
+}
+
+/// The release's open upload can be completed. Its recoding keeps the old shards for their time, and then ends.
+#[test]
+fn the_upload_and_the_recoding_of_0_4_end() {
+    run_script("0.4.0", "released_recoding.OpenWork");
 }
 
 /// Copies and restores work while either site is newer. A source that is finalized first waits for its vault.
 #[test]
 fn two_sites_differ_by_a_version() {
+    run_script("0.4.0", "released_sites");
+}
+
+#[test]
+#[ignore = "nightly: the same script runs with 0.4.0 on each change"]
+fn two_sites_differ_by_two_versions() {
     run_script("0.3.0", "released_sites");
 }
 
-/// Tenants that the release removed can be erased alone or taken back. Its imports, its vault and its backup stay usable.
+/// Tenants that 0.3.0 removed have no tombstones, but can be erased alone or taken back. Its imports, its vault and its backup stay
+/// usable.
 #[test]
 fn removed_tenants_stay_apart() {
     run_script("0.3.0", "released_tenants.RemovedTenants");
 }
 
-/// `clusterctl` accepts each released command, flag and choice, and has the same defaults.
+/// Each program accepts its released commands, flags and choices, and has the same defaults.
 #[test]
-fn commands_and_flags_stay() {
+fn commands_and_flags_of_0_4_stay() {
+    run_script("0.4.0", "released_commands.Grammar");
+}
+
+/// The names that only 0.3.0 has in its help are still accepted.
+#[test]
+fn commands_and_flags_of_0_3_stay() {
     run_script("0.3.0", "released_commands.Grammar");
 }
 
 /// Each released command prints its JSON fields with the same types, and ends with the same exit status.
 #[test]
-fn json_fields_stay() {
+fn json_fields_of_0_4_stay() {
+    run_script("0.4.0", "released_commands.Output");
+}
+
+#[test]
+#[ignore = "nightly: the same script runs with 0.4.0 on each change"]
+fn json_fields_of_0_3_stay() {
     run_script("0.3.0", "released_commands.Output");
 }

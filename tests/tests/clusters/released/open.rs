@@ -9,6 +9,7 @@ use tests::{Ledger, TestCluster, eventually, get, key, program};
 
 use super::HEALING;
 use super::gateways::Gateways;
+use super::leftovers::check_leftovers;
 use super::objects::{check_objects, delete_all};
 use crate::dev::Dev;
 
@@ -27,6 +28,11 @@ async fn the_cluster_of_0_3_opens_whole() {
     open("0.3.0").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_of_0_4_opens_whole() {
+    open("0.4.0").await;
+}
+
 async fn open(release: &str) {
     let Some(version) = Released::find(release) else { return };
     let cluster = version.cluster().await;
@@ -35,6 +41,7 @@ async fn open(release: &str) {
     cluster.wait_whole(&operator, HEALING).await;
     let mut objects = version.objects();
     check_objects(&operator, &objects, version.name()).await;
+    check_leftovers(&cluster, &operator, &version).await;
     if let Some(list) = version.s3_versions() {
         Gateways::of_dev(&cluster).compare(&list);
     } else {
@@ -71,6 +78,7 @@ async fn open(release: &str) {
         objects.push(object);
     }
     check_objects(&operator, &objects, version.name()).await;
+    check_leftovers(&cluster, &operator, &version).await;
     let is_undecided = cluster.run("health").out.contains("FULL_DISKS_UNDECIDED");
     assert_eq!(
         is_undecided,

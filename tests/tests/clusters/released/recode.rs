@@ -19,8 +19,8 @@ const BACKUP: &str = "meta backup later --key-file later.key --full-every 0s --y
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cluster_of_0_3_is_recoded() {
-    let versions = ["0.1.0", "0.2.0", "0.3.0"].map(Released::find);
-    let [Some(_), Some(_), Some(version)] = &versions else { return };
+    let versions = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"].map(Released::find);
+    let [Some(_), Some(_), Some(version), Some(_)] = &versions else { return };
     let cluster = version.cluster().await;
     let programs = Vec::from_iter(versions.iter().flatten().map(|version| version.programs(cluster.path())));
     let objects = version.objects();

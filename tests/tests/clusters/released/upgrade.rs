@@ -17,6 +17,7 @@ use tests::{Load, TestCluster, eventually, program};
 
 use super::HEALING;
 use super::gateways::Gateways;
+use super::leftovers::check_leftovers;
 use super::objects::{check_objects, delete_all};
 use super::status::{away, starting, wait_for_followers};
 
@@ -28,6 +29,11 @@ async fn the_cluster_of_0_1_is_upgraded_under_load() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cluster_of_0_2_is_upgraded_under_load() {
     upgrade("0.2.0", Route::Direct).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_of_0_3_is_upgraded_under_load() {
+    upgrade("0.3.0", Route::Direct).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,8 +49,14 @@ async fn the_cluster_of_0_2_is_upgraded_and_taken_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "nightly: it restarts daemons thirty times"]
 async fn the_cluster_of_0_3_is_upgraded_and_taken_back() {
     upgrade("0.3.0", Route::WithDowngrade).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_of_0_4_is_upgraded_and_taken_back() {
+    upgrade("0.4.0", Route::WithDowngrade).await;
 }
 
 #[derive(PartialEq)]
@@ -89,6 +101,7 @@ async fn upgrade(release: &str, route: Route) {
         // The leader runs the released version now, and some nodes the current one.
         assert_ne!(finalize().code, Some(0), "an old leader has finalized the upgrade");
         rolling.replace(&nodes[..3], &released).await;
+        check_leftovers(&rolling.cluster, &rolling.operator, &version).await;
     }
     rolling.replace(&pairs, &today).await;
     rolling.replace(&nodes[..2], &today).await;
@@ -104,6 +117,7 @@ async fn upgrade(release: &str, route: Route) {
     ledger.check(&bucket, "after the upgrade").await;
     delete_all(&bucket, &ledger).await;
     check_objects(&operator, &version.objects(), version.name()).await;
+    check_leftovers(&cluster, &operator, &version).await;
 }
 
 /// The id of the daemon with this name, if it is a metadata server.
