@@ -1,6 +1,6 @@
 //! One Raft group has a metadata server of each release, and a current one.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use client::Cluster;
 use os::Host;
@@ -13,9 +13,13 @@ use super::objects::{check_objects, delete_all};
 use super::status::{starting, wait_for_followers};
 
 /// The versions of the first metadata servers.
-const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
+const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
 /// The metadata server that runs the current version.
 const CURRENT: u64 = RELEASES.len() as u64 + 1;
+/// The cluster of the first release has this number of metadata servers. The test adds the others.
+const FOUNDERS: u64 = 3;
+// The test stops two servers, and the others must be a bare majority.
+const _: () = assert!(CURRENT - 2 == CURRENT / 2 + 1);
 /// A server takes a snapshot after this number of entries.
 const SNAPSHOT_ENTRIES: u64 = 50;
 /// A server purges its log when its snapshot has 256 more entries. This number of puts makes it do so.
@@ -23,16 +27,18 @@ const PUTS: u64 = 256 + 2 * SNAPSHOT_ENTRIES;
 /// The puts of one round overwrite this number of keys.
 const KEYS: u64 = 20;
 
-/// The current server exchanges votes, entries and snapshots with each release, in both directions. While one of the four
-/// servers is down, each election and each commit needs all three others.
+/// The current server exchanges votes, entries and snapshots with each release, in both directions. While two of the five
+/// servers are down, each election and each commit needs all three others. The stopped release changes from round to round, so
+/// the current server needs each release at some time.
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_of_all_releases_share_the_cluster_of_0_1() {
     let versions: Option<Vec<Released>> = RELEASES.into_iter().map(Released::find).collect();
     let Some(versions) = versions else { return };
     let mut mixed = Mixed::start(&versions).await;
     for released in 1..CURRENT {
-        mixed.send_snapshot(released, CURRENT).await;
-        mixed.send_snapshot(CURRENT, released).await;
+        let absent = released % (CURRENT - 1) + 1;
+        mixed.send_snapshot(released, CURRENT, absent).await;
+        mixed.send_snapshot(CURRENT, released, absent).await;
     }
     mixed.fill_runs().await;
     let bucket = mixed.cluster.bucket().await;
@@ -42,6 +48,11 @@ async fn servers_of_all_releases_share_the_cluster_of_0_1() {
     }
     delete_all(&bucket, &mixed.ledger).await;
     check_objects(&mixed.operator, &versions[0].objects(), "all releases").await;
+}
+
+/// The `cadoled` of the metadata server with this id.
+fn program_of(programs: &[PathBuf], id: u64) -> &Path {
+    &programs[usize::try_from(id - 1).expect("an index")]
 }
 
 struct Mixed {
@@ -68,20 +79,28 @@ impl Mixed {
         for (name, program) in cluster.names("nodes").iter().zip(programs.iter().cycle()) {
             cluster.spawn_as(name, program);
         }
-        let address = cluster.add_meta(CURRENT);
-        cluster.spawn(&format!("meta-{CURRENT}"));
+        let mut added = Vec::new();
+        for id in FOUNDERS + 1..=CURRENT {
+            added.push((id, cluster.add_meta(id)));
+            cluster.spawn_as(&format!("meta-{id}"), program_of(&programs, id));
+        }
         cluster.found().await;
         let operator = cluster.operator().await;
         cluster.wait_for(&operator, HEALING, "all disks serve", starting).await;
-        cluster.run(&format!("meta add {CURRENT}={address}")).ok();
+        for (id, address) in added {
+            cluster.run(&format!("meta add {id}={address}")).ok();
+        }
         Self { cluster, operator, programs, ledger: Ledger::default() }
     }
 
-    /// Kills `receiver` while it leads, and starts it again when the log of `sender` lacks the entries that it needs.
-    async fn send_snapshot(&mut self, sender: u64, receiver: u64) {
+    /// Kills `receiver` while it leads, and starts it again when the log of `sender` lacks the entries that it needs. The server
+    /// `absent` is down for the same time.
+    async fn send_snapshot(&mut self, sender: u64, receiver: u64, absent: u64) {
         let name = format!("meta-{receiver}");
+        let absent_name = format!("meta-{absent}");
         let installed = |cluster: &TestCluster| cluster.log_of(&name).matches("snapshot installed").count();
         self.lead(receiver).await;
+        self.cluster.kill(&absent_name);
         self.cluster.kill(&name);
         self.lead(sender).await;
         let before = installed(&self.cluster);
@@ -91,7 +110,8 @@ impl Mixed {
             // Only the last objects are large enough to have shards.
             self.ledger.put(&bucket, &key, 12 * number).await;
         }
-        self.cluster.spawn_as(&name, &self.programs[usize::try_from(receiver - 1).expect("an index")]);
+        self.cluster.spawn_as(&name, program_of(&self.programs, receiver));
+        self.cluster.spawn_as(&absent_name, program_of(&self.programs, absent));
         let has_snapshot = async || (installed(&self.cluster) > before).then_some(());
         eventually(&format!("{name} has a snapshot of meta-{sender}"), has_snapshot).await;
         wait_for_followers(&self.cluster, &self.operator).await;
