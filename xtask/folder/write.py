@@ -1,14 +1,15 @@
 """write.py PROGRAMS LEVEL OUT writes the folder of a release into the new directory OUT. `tests/src/released.rs` describes its files.
 
 The programs of the release store something in each format that they know. This script serves all releases, so a step for a new
-format needs a condition on the level. `cargo xtask release` and `cargo xtask rebuild-release` run it in its own network namespace.
+format needs a condition on the level. `cargo xtask release` and `cargo xtask rebuild-release` run it in its own namespaces.
 """
 
-import os
+import contextlib
 import pathlib
 import shutil
 import sys
 import tempfile
+from collections.abc import Iterator
 
 from cluster import DIRECTORY, VAULT, Cluster, Failure, run, wait_until
 from objects import Objects
@@ -33,6 +34,8 @@ def fill(cluster: Cluster, out: pathlib.Path) -> None:
         # The backups are older than the recoding, so they name the old shards.
         recode(cluster)
     if cluster.level >= 3:
+        # On a busy machine, a put may have left a shard to a repair.
+        wait_until("a proof passes", lambda: cluster.json("prove", "--all").get("report", {}).get("verdict") == "passed")
         cluster.ctl("prove", "--all", "--report", "records/proof.json")
     objects.put_without_a_node()
     objects.write_lists(out)
@@ -106,23 +109,46 @@ def pack(programs: pathlib.Path, out: pathlib.Path) -> None:
             (out / f"{name}.zst").chmod(0o644)
 
 
+@contextlib.contextmanager
+def own_file_system() -> Iterator[None]:
+    """Works in an empty file system in memory, of which the cluster takes about 3 GB.
+
+    Daemons derive the size of their segments from their file system, and purge deleted objects early if it is 80 % full. The folder
+    must not depend on the machine in that way.
+    """
+    with tempfile.TemporaryDirectory(prefix="cadole-release-") as work:
+        run("mount", "--types", "tmpfs", "--options", "size=32G", "work", work)
+        try:
+            with contextlib.chdir(work):
+                yield
+        finally:
+            run("umount", "--lazy", work)
+
+
+def save_logs() -> pathlib.Path:
+    saved = pathlib.Path(tempfile.mkdtemp(prefix="cadole-release-logs-"))
+    for log in DIRECTORY.rglob("log"):
+        if log.is_file():
+            shutil.copy(log, saved / "-".join(log.parts))
+    return saved
+
+
 def main() -> None:
     programs = pathlib.Path(sys.argv[1]).absolute()
     level = int(sys.argv[2])
     out = pathlib.Path(sys.argv[3]).absolute()
     out.mkdir()
     run("ip", "link", "set", "lo", "up")
-    work = tempfile.mkdtemp(prefix="cadole-release-")
-    os.chdir(work)
-    try:
+    with own_file_system():
         print(f"writing a cluster at level {level}", file=sys.stderr)
         cluster = Cluster(programs, level)
-        with cluster.running():
-            fill(cluster, out)
-        pack(programs, out)
-    except Failure as failure:
-        sys.exit(f"{failure}\nThe files and logs of the cluster are in {work}")
-    shutil.rmtree(work)
+        try:
+            with cluster.running():
+                fill(cluster, out)
+            pack(programs, out)
+        except Exception:
+            print(f"The logs of the cluster are in {save_logs()}", file=sys.stderr)
+            raise
 
 
 if __name__ == "__main__":
