@@ -92,7 +92,7 @@ impl Scratch {
         let percent = (used_blocks * 100).div_ceil(used_blocks + found.f_bavail);
         assert!(
             percent < PURGE_PERCENT.into(),
-            "the file system of {} is {percent} % full, and released daemons purge deleted objects at {PURGE_PERCENT} %: \
+            "the file system of {} is {percent} % full, and released daemons count {PURGE_PERCENT} % as full: \
              free some space, set TMPDIR to another file system, or run the test as root",
             self.path.display()
         );

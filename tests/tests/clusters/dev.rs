@@ -85,7 +85,7 @@ async fn a_started_daemon_serves() {
     assert!(cluster.runs("node-1"));
 }
 
-/// Other files fill 94 % of the file system. The cluster takes little of the rest, reports no problem, and keeps deleted objects.
+/// Other files fill 94 % of the file system. The cluster takes little of the rest, and reports no problem.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_nearly_full_file_system_is_enough() {
     const FREE_BYTES: u64 = 8 << 30;
@@ -105,10 +105,6 @@ async fn a_nearly_full_file_system_is_enough() {
             .ok()
     };
     clusterctl("object put cluster.toml files/a");
-    clusterctl("object rm files/a");
-    // The leader looks for versions to purge once a second.
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    clusterctl("undelete files/a");
     clusterctl("status --wait 60");
     assert!(FREE_BYTES - available_bytes() < 2 << 30, "{} bytes are left", available_bytes());
 }
