@@ -169,6 +169,8 @@ impl Machine {
         }
         command.arg(format!("LD_PRELOAD={}", libraries.join(":")));
         let daemon = self.daemon.command(&lock(&self.programs).join("cadoled"));
+        // Without root, the daemons share the machine's file system, and the launcher's variables tell them so.
+        command.envs(daemon.get_envs().filter_map(|(name, value)| Some((name, value?))));
         self.daemon.spawn(command.arg(daemon.get_program()).args(daemon.get_args()).current_dir(&self.home))
     }
 

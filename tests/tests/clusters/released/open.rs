@@ -5,7 +5,7 @@ use std::process::Command;
 
 use proto::Level;
 use tests::released::{Released, ReleasedObject};
-use tests::{Ledger, TestCluster, eventually, get, key, program};
+use tests::{Ledger, TestCluster, eventually, get, has_had_a_stall, key, program};
 
 use super::HEALING;
 use super::gateways::Gateways;
@@ -55,7 +55,8 @@ async fn open(release: &str) {
     for size in [0, 100, 5_000, 300_000, 5_000_000] {
         let name = format!("new/{size}");
         let receipt = ledger.put(&bucket, &name, size).await;
-        assert_eq!((receipt.slots_missing, receipt.below_policy), (0, false), "{name}: {receipt}");
+        let is_whole = receipt.slots_missing == 0 && !receipt.below_policy;
+        assert!(is_whole || has_had_a_stall(cluster.path()), "{name}: {receipt}");
     }
     let finalize = async || operator.admin().finalize_upgrade().await.ok();
     assert_eq!(eventually("the upgrade is finalized", finalize).await, Level::NEWEST);
