@@ -59,7 +59,8 @@ class Records(WithArchives):
         site.wait_until_readable()
         self.find_invitation(site)
         self.assertEqual(site.json(f"s3 tenant-key import {TENANT_KEYS}")["present"], 3)
-        backups = sorted((self.home / "records/backups").iterdir())
+        # The full backup comes first. The times in the names may be equal.
+        backups = sorted((self.home / "records/backups").iterdir(), key=lambda path: path.suffix)
         drills = [site.json(f"meta drill {backup} {BACKUP_KEY} --scratch .") for backup in backups]
         self.assertEqual([(drill["keys_opened"], drill["encrypted_versions"]) for drill in drills], [(True, 5), (True, 6)])
         self.mix_portals(site, re.search(r"http://\S+/development\S+", greeting)[0])

@@ -141,7 +141,10 @@ class Tour(TwoSites):
         self.wait_for_disks(second, 5)
         self.step("profile create spare --k 1 --m 1 --failure-domain disk", site=second)
         change = "profile set spare --failure-domain node"
-        self.steps(f"{change} --dry-run", f"{change} --yes", "profile rm spare --yes", site=second)
+        self.steps(f"{change} --dry-run", f"{change} --yes", site=second)
+        # The change moves slots, and the profile can be removed only afterwards. So the tour records the removal of another one.
+        second.retry("profile rm spare --yes")
+        self.steps("profile create unused --k 1 --m 1 --failure-domain disk", "profile rm unused --yes", site=second)
 
     def locks(self):
         self.steps("lock bucket locked --mode governance --for 1d --longest 30d --yes", "lock show locked", "object put plan locked/plan")

@@ -1,6 +1,7 @@
 //! One Raft group has a metadata server of each release, and a current one.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use client::Cluster;
 use os::Host;
@@ -24,6 +25,9 @@ const _: () = assert!(CURRENT - 2 == CURRENT / 2 + 1);
 const SNAPSHOT_ENTRIES: u64 = 50;
 /// A server purges its log when its snapshot has 256 more entries. This number of puts makes it do so.
 const PUTS: u64 = 256 + 2 * SNAPSHOT_ENTRIES;
+/// From 0.4.0 on, a server takes a snapshot in one second, and purges its log in the next. The puts can be faster than that, and
+/// no status shows a purge. So the test pauses, and pauses longer if the receiver could still catch up from the log.
+const PURGE_PAUSES_S: [u64; 3] = [2, 8, 30];
 /// The puts of one round overwrite this number of keys.
 const KEYS: u64 = 20;
 
@@ -93,28 +97,35 @@ impl Mixed {
         Self { cluster, operator, programs, ledger: Ledger::default() }
     }
 
-    /// Kills `receiver` while it leads, and starts it again when the log of `sender` lacks the entries that it needs. The server
-    /// `absent` is down for the same time.
+    /// Makes `receiver` install a snapshot of `sender`, while the server `absent` is down.
     async fn send_snapshot(&mut self, sender: u64, receiver: u64, absent: u64) {
         let name = format!("meta-{receiver}");
-        let absent_name = format!("meta-{absent}");
         let installed = |cluster: &TestCluster| cluster.log_of(&name).matches("snapshot installed").count();
-        self.lead(receiver).await;
-        self.cluster.kill(&absent_name);
-        self.cluster.kill(&name);
-        self.lead(sender).await;
-        let before = installed(&self.cluster);
+        for pause_s in PURGE_PAUSES_S {
+            self.lead(receiver).await;
+            self.cluster.kill(&format!("meta-{absent}"));
+            self.cluster.kill(&name);
+            self.lead(sender).await;
+            let before = installed(&self.cluster);
+            self.fill_log(&format!("mixed/{sender}-{receiver}")).await;
+            tokio::time::sleep(Duration::from_secs(pause_s)).await;
+            for id in [receiver, absent] {
+                self.cluster.spawn_as(&format!("meta-{id}"), program_of(&self.programs, id));
+            }
+            wait_for_followers(&self.cluster, &self.operator).await;
+            if installed(&self.cluster) > before {
+                return;
+            }
+        }
+        panic!("{name} has always caught up from the log: meta-{sender} does not purge it");
+    }
+
+    async fn fill_log(&self, prefix: &str) {
         let bucket = self.cluster.bucket().await;
         for number in 0..PUTS {
-            let key = format!("mixed/{sender}-{receiver}/{}", number % KEYS);
             // Only the last objects are large enough to have shards.
-            self.ledger.put(&bucket, &key, 12 * number).await;
+            self.ledger.put(&bucket, &format!("{prefix}/{}", number % KEYS), 12 * number).await;
         }
-        self.cluster.spawn_as(&name, program_of(&self.programs, receiver));
-        self.cluster.spawn_as(&absent_name, program_of(&self.programs, absent));
-        let has_snapshot = async || (installed(&self.cluster) > before).then_some(());
-        eventually(&format!("{name} has a snapshot of meta-{sender}"), has_snapshot).await;
-        wait_for_followers(&self.cluster, &self.operator).await;
     }
 
     /// A current node misses an extent of several stripes, and reconstructs it from older nodes, which know no runs.
