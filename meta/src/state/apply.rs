@@ -4,7 +4,7 @@
 use env::{KvRead, StorageError};
 use proto::commands::AuditContext;
 use proto::text::quoted;
-use proto::{ErrorCode, Failure, Timestamp, wire};
+use proto::{ErrorCode, Failure, Level, Timestamp, wire};
 use wire::command::Action;
 use wire::outcome::Outcome;
 
@@ -100,6 +100,11 @@ impl MetaState {
             return repeated(&action, stored);
         }
         self.check_command_age(id)?;
+        // The upload's row answers such a command, which changes nothing however often it arrives. A stored copy of that answer
+        // would count for no tenant, so one tenant could fill the volumes of all.
+        if self.level() >= Level::FREE_REPEATS && self.repeats_a_completion(tx, &action)? {
+            return self.audited(tx, action);
+        }
         let result = self.audited(tx, action);
         let outcome = match &result {
             // The command is not finished, and comes again under the same id.

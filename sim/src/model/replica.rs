@@ -205,7 +205,7 @@ impl Replica {
         if step.admits(action, id.and_then(|id| self.outcomes.get(id)))? {
             step.run(action, written)?;
             self.excuse = step.notes.excuse;
-            if matches!(step.refusal(), None | Some(PreconditionFailed)) {
+            if matches!(step.refusal(), None | Some(PreconditionFailed)) && !step.notes.leaves_id_unused {
                 self.outcomes.extend(id.map(|id| (id.clone(), outcome.clone())));
             }
         } else {

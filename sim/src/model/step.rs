@@ -63,6 +63,8 @@ pub(super) struct Notes {
     pub(super) excuse: Option<Excuse>,
     /// The command makes a retention longer, and changes nothing else.
     pub(super) only_extends: bool,
+    /// The command only gets an earlier answer, so the cluster does not remember its id.
+    pub(super) leaves_id_unused: bool,
     /// The acts that the command adds to the audit log, besides its own.
     pub(super) acts: Vec<&'static str>,
 }

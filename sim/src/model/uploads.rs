@@ -93,6 +93,7 @@ impl Step<'_> {
                 NoSuchUpload,
                 "a completion is repeated for a day",
             );
+            self.notes.leaves_id_unused = self.state.level >= 5;
             return Ok(());
         }
         self.check_encryption(bucket.id, upload.object.tenant_key);

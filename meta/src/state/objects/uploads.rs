@@ -13,6 +13,7 @@ use proto::checksum::Joined;
 use proto::limits::{COMPLETED_MS, LIST_PAGE_MAX, OBJECT_BYTES_MAX, PARTS_EXTENTS_MAX, PARTS_MAX, UPLOAD_MS};
 use proto::prost::Message;
 use proto::{BucketId, CommandId, ErrorCode, Level, ObjectKey, Timestamp, wire};
+use wire::command::Action;
 use wire::outcome::Outcome;
 
 use crate::state::bounds::ROW_BYTES_PER_EXTENT;
@@ -289,6 +290,17 @@ impl MetaState {
         };
         tx.put(t::UPLOADS, t::command_key(id), &kept);
         Ok(Outcome::CompleteUpload(completed))
+    }
+
+    /// Whether the action completes an upload that an earlier command has completed.
+    pub(crate) fn repeats_a_completion(&self, tx: &Tx<'_>, action: &Action) -> Result<bool> {
+        let Action::CompleteUpload(complete) = action else { return Ok(false) };
+        match find(self, &tx.view(), &asked!(complete)) {
+            Ok((_, upload)) => Ok(upload.completed.is_some()),
+            // The handler finds this refusal, too, unless it has an earlier one.
+            Err(Error::Refused(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     pub(crate) fn abort_upload(&mut self, tx: &mut Tx<'_>, abort: wire::AbortUpload) -> Result<Outcome> {

@@ -60,6 +60,11 @@ impl Cluster {
         get::get_object(&self.state, &self.pending.over(&self.kv), &get)
     }
 
+    fn rows_of_all_tables(&mut self) -> usize {
+        self.flush();
+        self.kv.tables.values().map(|rows| rows.len()).sum()
+    }
+
     fn copy(&mut self, from: &str, to: &str) -> wire::CopyObject {
         let version = self.get(from, 0, 0).unwrap().object.unwrap().version;
         wire::CopyObject {
@@ -119,6 +124,30 @@ fn parts_become_an_object() {
     let late = wire::CompleteUpload { command_id: cluster.command_id(), ..complete };
     cluster.refused(Action::CompleteUpload(late), ErrorCode::NoSuchUpload, "completed");
     cluster.verify();
+}
+
+/// From level 5 on, a completion that is repeated under new ids gets its first answer, and adds no row. Below, each id has to leave
+/// the row that a released server writes.
+#[test]
+fn repeated_completions_store_nothing() {
+    for (level, added_outcomes) in [(Level::RECODING, 10), (Level::FREE_REPEATS, 0)] {
+        let mut cluster = Cluster::with_racks(3);
+        cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: level.number() }));
+        let upload = cluster.upload("k");
+        let part = cluster.part("k", &upload, 1, &[100_000]);
+        cluster.commit(part);
+        let complete = cluster.complete("k", &upload, &[1]);
+        let first = cluster.done(Action::CompleteUpload(complete.clone()));
+        let rows_before = cluster.rows_of_all_tables();
+        for _ in 0..10 {
+            let again = wire::CompleteUpload { command_id: cluster.command_id(), ..complete.clone() };
+            // The network may deliver each command twice.
+            assert_eq!(cluster.done(Action::CompleteUpload(again.clone())), first);
+            assert_eq!(cluster.done(Action::CompleteUpload(again)), first);
+        }
+        assert_eq!(cluster.rows_of_all_tables(), rows_before + added_outcomes, "level {level}");
+        cluster.verify();
+    }
 }
 
 /// An open upload keeps its bucket from being removed, until the upload is aborted or a week old.
