@@ -157,10 +157,15 @@ impl Night {
     /// Keeps the seeds of a job that has just failed, and returns them.
     fn keep_failed_seeds(&self, job: &Job, first_seed: u64) -> anyhow::Result<BTreeSet<u64>> {
         let log = self.records.log(&job.name);
+        let output = String::from_utf8_lossy(&fs::read(&log)?).into_owned();
+        // A test that lacks a prerequisite names this variable. The machine is at fault then, and not the seed.
+        if output.contains(" to CADOLE_SKIP") {
+            return Ok(BTreeSet::new());
+        }
         let mut seeds = match job.seeding {
             Seeding::None => return Ok(BTreeSet::new()),
             Seeding::Run => BTreeSet::new(),
-            Seeding::Campaign => sim::failed_seeds_in_log(&String::from_utf8_lossy(&fs::read(&log)?)),
+            Seeding::Campaign => sim::failed_seeds_in_log(&output),
         };
         if seeds.is_empty() {
             seeds.insert(first_seed);
@@ -188,7 +193,10 @@ impl Night {
         Ok(match self.perform(job, failure.seed)? {
             Outcome::Passed => true,
             // A campaign goes on with the next seeds, which can fail for other reasons.
-            Outcome::Failed => !self.keep_failed_seeds(job, failure.seed)?.contains(&failure.seed),
+            Outcome::Failed => {
+                let failed_seeds = self.keep_failed_seeds(job, failure.seed)?;
+                !failed_seeds.is_empty() && !failed_seeds.contains(&failure.seed)
+            }
             Outcome::NotStarted => false,
         })
     }
@@ -278,6 +286,11 @@ mod tests {
         assert_eq!(kept(), [7], "no commit declares the fix");
         night.confirm_fixes(&[job(faulty)], &BTreeSet::from([7]))?;
         assert_eq!(kept(), [7], "the fix does not work");
+        let cannot_run = "echo 'To skip it in CI, add `root` to CADOLE_SKIP'; false";
+        assert_eq!(night.perform(&job(cannot_run), 9)?, Outcome::Failed);
+        night.keep_failed_seeds(&job(cannot_run), 9)?;
+        night.confirm_fixes(&[job(cannot_run)], &BTreeSet::from([7]))?;
+        assert_eq!(kept(), [7], "a missing prerequisite says nothing about a seed");
         night.confirm_fixes(&[job("true")], &BTreeSet::from([7]))?;
         assert!(kept().is_empty());
 
