@@ -21,7 +21,7 @@ class Failure(Exception):
 
 def run(*words: str | pathlib.Path, check: bool = True) -> str:
     """Runs a command, and returns its standard output."""
-    done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DEADLINE_S)
+    done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
     if check and done.returncode != 0:
         raise Failure(f"`{' '.join(map(str, words))}` ended with {done.returncode}: {done.stdout}{done.stderr}")
     return done.stdout

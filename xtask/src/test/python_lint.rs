@@ -1,4 +1,4 @@
-//! Checks the Python files with `ruff`, and those that are not tests also with `mypy`. `.config/ruff.toml` has the rules, and
+//! Checks the Python files with `ruff`, and those that are not tests also with `mypy`. `ruff.toml` has the rules, and
 //! names the files that are exempt from both.
 
 use std::fs::File;
@@ -24,7 +24,7 @@ pub(super) fn check() -> anyhow::Result<()> {
 /// `files` are relative to `root`.
 fn check_files<'a>(root: &Path, files: impl Iterator<Item = &'a PathBuf>) -> anyhow::Result<()> {
     let linters = tools::of_python(&LINTERS)?;
-    let settings = run::root()?.join(".config");
+    let settings = run::root()?;
     let ruff = |verb: &str| {
         let mut ruff = Command::new(linters.join("bin/ruff"));
         ruff.current_dir(root).args([verb, "--no-cache", "--config"]).arg(settings.join("ruff.toml"));
@@ -38,7 +38,7 @@ fn check_files<'a>(root: &Path, files: impl Iterator<Item = &'a PathBuf>) -> any
         return Ok(());
     }
     run::check(ruff("check").arg("--quiet").args(&checked))?;
-    let advice = format!("{} format --config .config/ruff.toml", linters.join("bin/ruff").display());
+    let advice = format!("{} format", linters.join("bin/ruff").display());
     run::check(ruff("format").args(["--quiet", "--diff"]).args(&checked))
         .with_context(|| format!("a Python file is not formatted: type `{advice} FILE`"))?;
 
@@ -48,12 +48,8 @@ fn check_files<'a>(root: &Path, files: impl Iterator<Item = &'a PathBuf>) -> any
     typed.sort_by_key(|file| file.parent());
     for files in typed.chunk_by(|one, other| one.parent() == other.parent()) {
         let mut mypy = Command::new(tools::PYTHON);
-        mypy.current_dir(root).env("PYTHONPATH", &linters).args([
-            "-B",
-            "-m",
-            "mypy",
-            "--cache-dir=/dev/null",
-        ]);
+        mypy.args(["-B", "-m", "mypy", "--cache-dir=/dev/null"]);
+        mypy.current_dir(root).env("PYTHONPATH", &linters);
         run::check(mypy.arg("--config-file").arg(settings.join("mypy.ini")).args(files))?;
     }
     Ok(())
