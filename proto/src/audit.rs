@@ -13,7 +13,7 @@ use crate::wire;
 
 /// The hash of a record, which the next record contains.
 pub fn hash(record: &wire::AuditRecord) -> Bytes {
-    let wire::AuditRecord { number, time_ms, actor, act, detail, refusal, previous } = record;
+    let wire::AuditRecord { number, time_ms, actor, act, detail, refusal, previous, payer: _ } = record;
     let wire::Holder { identity, serial } = actor.clone().unwrap_or_default();
     let mut context = digest::Context::new(&digest::SHA256);
     context.update(&number.to_le_bytes());
@@ -42,6 +42,7 @@ mod tests {
             detail: "detail".into(),
             refusal: "locked".into(),
             previous: "before".into(),
+            payer: 7,
         };
         assert_eq!(
             format!("{:x}", hash(&record)),

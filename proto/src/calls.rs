@@ -175,6 +175,7 @@ with_commands!({
     ListParts -> ListPartsReply, "list-parts", Meta, tenant, [Writer, Tenant, Gateway, Operator];
     ListVersions -> ListVersionsReply, "list-versions", Meta, tenant, [Writer, Tenant, Gateway, Operator];
 
+    ReportLoad -> ReportLoadReply, "report-load", Meta, nobody, [Gateway, Node, Meta];
     Heartbeat -> HeartbeatReply, "heartbeat", Meta, node, [Node];
     GetNodeMap -> GetNodeMapReply, "get-node-map", Meta, node, [Node];
     TakeWork -> TakeWorkReply, "take-work", Meta, node, [Node];
@@ -300,6 +301,14 @@ pub fn forbid_overwrite(holder: &Identity, call: &mut Call) -> bool {
             Some(wire::Precondition { condition: Some(wire::precondition::Condition::IfAbsent(true)) });
     }
     is_added
+}
+
+/// The tenant in whose name the call is made, if it names one.
+pub fn tenant_of(call: &Call) -> Option<&str> {
+    match speaker(call) {
+        Speaker::Tenant(tenant) => Some(tenant),
+        Speaker::Node(_) | Speaker::Nobody => None,
+    }
 }
 
 /// Whether a follower may answer the call, in a cluster that allows reads from followers.

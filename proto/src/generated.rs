@@ -663,6 +663,59 @@ impl DiskEventKind {
         }
     }
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Load {
+    #[prost(uint64, tag = "1")]
+    pub requests: u64,
+    /// At gateways the bytes of objects, at nodes those of shards, and at metadata servers the bytes of rows that were written.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// The sum of the times for which the requests have waited for their turn.
+    #[prost(uint64, tag = "3")]
+    pub waited_us: u64,
+}
+/// The load of one party at one daemon. Without a tag and a holder, the party is the anonymous readers of all public buckets.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartyLoad {
+    /// The `proto::TenantTag` of a tenant, or 0.
+    #[prost(fixed64, tag = "1")]
+    pub tenant_tag: u64,
+    /// The holder of a certificate that does not belong to a tenant, such as `operator/alice`.
+    #[prost(string, tag = "2")]
+    pub holder: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub load: ::core::option::Option<Load>,
+}
+/// A daemon tells the leader the load since its last report. Nothing is stored, and a report that is lost is not repeated.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportLoad {
+    /// At most `limits::REPORTED_PARTIES_MAX`.
+    #[prost(message, repeated, tag = "1")]
+    pub parties: ::prost::alloc::vec::Vec<PartyLoad>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportLoadReply {}
+/// The parties with the most requests, bytes or waiting time at any kind of daemon.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BusiestTenants {
+    /// The time over which the loads are summed: about the last minute, or less under a new leader.
+    #[prost(uint64, tag = "1")]
+    pub period_ms: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub tenants: ::prost::alloc::vec::Vec<BusyTenant>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BusyTenant {
+    /// The name of a tenant, or of a holder such as `operator/alice`, or `(anonymous)`.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub gateways: ::core::option::Option<Load>,
+    #[prost(message, optional, tag = "3")]
+    pub nodes: ::core::option::Option<Load>,
+    #[prost(message, optional, tag = "4")]
+    pub metadata: ::core::option::Option<Load>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Map {
     /// Incremented by every change of the map.
@@ -1386,6 +1439,9 @@ pub struct ReadShard {
     /// A storage node reads for a move, which waits behind repairs.
     #[prost(bool, tag = "8")]
     pub is_move: bool,
+    /// The `proto::TenantTag` of the tenant for which a gateway reads, so that its tenants take turns. Older gateways send 0.
+    #[prost(fixed64, tag = "9")]
+    pub tenant_tag: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadShardReply {
@@ -2947,6 +3003,9 @@ pub struct ListUploads {
     /// Includes hidden uploads.
     #[prost(bool, tag = "7")]
     pub with_hidden: bool,
+    /// Asks for `Upload.details`. The page may then have fewer uploads than `limit`.
+    #[prost(bool, tag = "8")]
+    pub with_details: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListUploadsReply {
@@ -2955,12 +3014,27 @@ pub struct ListUploadsReply {
     #[prost(bool, tag = "2")]
     pub more: bool,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UploadDetails {
+    #[prost(enumeration = "UploadKind", tag = "1")]
+    pub kind: i32,
+    #[prost(uint32, tag = "2")]
+    pub parts: u32,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// The time of the latest part, or that of the upload's beginning.
+    #[prost(uint64, tag = "4")]
+    pub changed_ms: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Upload {
     #[prost(bytes = "bytes", tag = "1")]
     pub id: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
+    /// Leaders before 0.5.0 omit them.
+    #[prost(message, optional, tag = "3")]
+    pub details: ::core::option::Option<UploadDetails>,
 }
 /// Lists the parts of an upload, by number.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2977,6 +3051,9 @@ pub struct ListParts {
     pub after: u32,
     #[prost(uint32, tag = "6")]
     pub limit: u32,
+    /// The put that has made this hidden upload is still running. Without parts and such calls, the leader aborts the upload.
+    #[prost(bool, tag = "7")]
+    pub is_sign_of_life: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListPartsReply {
@@ -4092,6 +4169,9 @@ pub struct GetStatusReply {
     /// The profiles in use whose puts fail because too few disks are left. Full disks do not count as missing.
     #[prost(string, repeated, tag = "50")]
     pub unwritable_profiles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Leaders before 0.5.0 omit it.
+    #[prost(message, optional, tag = "51")]
+    pub busiest: ::core::option::Option<BusiestTenants>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayStatus {
@@ -4634,6 +4714,25 @@ pub struct FinalizeUpgradeReply {
     #[prost(uint32, tag = "1")]
     pub level: u32,
 }
+/// The bytes of the rows that name a tenant as their `Payer`. In the table `totals`, it is keyed by the id of the tenant.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Charges {
+    /// The stored replies of commands.
+    #[prost(uint64, tag = "1")]
+    pub reply_bytes: u64,
+    /// Uploads, also completed ones, and their parts.
+    #[prost(uint64, tag = "2")]
+    pub upload_bytes: u64,
+    /// The extents of versions and parts, until their shards are dropped.
+    #[prost(uint64, tag = "3")]
+    pub extent_bytes: u64,
+    /// Records of the audit log, and sessions of the portal.
+    #[prost(uint64, tag = "4")]
+    pub audit_bytes: u64,
+    /// The names of changed versions, for vaults.
+    #[prost(uint64, tag = "5")]
+    pub feed_bytes: u64,
+}
 /// The estimated space of a tenant's rows on each metadata server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MetadataShare {
@@ -4642,6 +4741,9 @@ pub struct MetadataShare {
     /// From this size on, new rows of the tenant are refused. Absent if the free space is unknown.
     #[prost(uint64, optional, tag = "2")]
     pub bytes_max: ::core::option::Option<u64>,
+    /// The parts of `bytes` that are counted exactly. Leaders before 0.5.0 omit it.
+    #[prost(message, optional, tag = "3")]
+    pub charges: ::core::option::Option<Charges>,
 }
 /// The volumes of the metadata servers are short of space.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4662,6 +4764,9 @@ pub struct MetadataShortage {
     /// The number of tenants whose new rows are refused. These are the largest ones.
     #[prost(uint64, tag = "6")]
     pub tenants_refused: u64,
+    /// The parts of `largest_tenant_bytes` that are counted exactly.
+    #[prost(message, optional, tag = "7")]
+    pub largest_tenant_charges: ::core::option::Option<Charges>,
 }
 /// Commands of one kind and one bucket that have panicked in their trial, or would have broken an invariant.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4742,6 +4847,38 @@ impl ChecksumKind {
             "CHECKSUM_KIND_CRC64NVME" => Some(Self::Crc64nvme),
             "CHECKSUM_KIND_SHA1" => Some(Self::Sha1),
             "CHECKSUM_KIND_SHA256" => Some(Self::Sha256),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum UploadKind {
+    /// A client sends numbered parts.
+    Multipart = 0,
+    /// The hidden upload of a put that takes long. It is useless once that put has ended.
+    SlowPut = 1,
+    /// A hidden upload that another process may continue. A slow put without any part looks the same.
+    Resumable = 2,
+}
+impl UploadKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Multipart => "UPLOAD_KIND_MULTIPART",
+            Self::SlowPut => "UPLOAD_KIND_SLOW_PUT",
+            Self::Resumable => "UPLOAD_KIND_RESUMABLE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "UPLOAD_KIND_MULTIPART" => Some(Self::Multipart),
+            "UPLOAD_KIND_SLOW_PUT" => Some(Self::SlowPut),
+            "UPLOAD_KIND_RESUMABLE" => Some(Self::Resumable),
             _ => None,
         }
     }
@@ -5425,6 +5562,9 @@ pub struct AuditRecord {
     /// The `proto::audit::hash` of the previous record.
     #[prost(bytes = "bytes", tag = "7")]
     pub previous: ::prost::bytes::Bytes,
+    /// See `Payer`. Only the row has it: it is no part of the hash, and listings leave it out.
+    #[prost(uint32, tag = "15")]
+    pub payer: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListAudit {
@@ -6640,6 +6780,9 @@ pub struct PortalSessionRow {
     /// Cluster time at the sign-in.
     #[prost(uint64, tag = "5")]
     pub began_ms: u64,
+    /// See `Payer`.
+    #[prost(uint32, tag = "15")]
+    pub payer: u32,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -7588,6 +7731,10 @@ pub struct WitnessTime {
 pub struct Purge {
     #[prost(message, repeated, tag = "1")]
     pub full: ::prost::alloc::vec::Vec<Testimony>,
+    /// From level 5 on: only these tenants are purged, and they take turns in this order. Without names, the tenant with the oldest
+    /// row comes first.
+    #[prost(string, repeated, tag = "2")]
+    pub tenants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Ends a task. Refused while the task has work left.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8005,6 +8152,9 @@ pub struct ContentRow {
     pub objects: u32,
     #[prost(message, repeated, tag = "2")]
     pub extents: ::prost::alloc::vec::Vec<ExtentRef>,
+    /// See `Payer`.
+    #[prost(uint32, tag = "15")]
+    pub payer: u32,
 }
 /// Keyed by the upload id.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8035,6 +8185,9 @@ pub struct UploadRow {
     /// From level 4 on: an abort has dropped some of the parts. The upload takes no further request but an abort.
     #[prost(bool, tag = "10")]
     pub is_aborted: bool,
+    /// See `Payer`.
+    #[prost(uint32, tag = "15")]
+    pub payer: u32,
 }
 /// Keyed by (upload, part).
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8049,6 +8202,9 @@ pub struct PartRow {
     pub s3: ::core::option::Option<S3Facts>,
     #[prost(message, repeated, tag = "5")]
     pub extents: ::prost::alloc::vec::Vec<ExtentRef>,
+    /// See `Payer`.
+    #[prost(uint32, tag = "15")]
+    pub payer: u32,
 }
 /// Keyed by (group, extent).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8063,6 +8219,9 @@ pub struct ExtentRow {
     pub key: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "5")]
     pub version: u64,
+    /// See `Payer`.
+    #[prost(uint32, tag = "15")]
+    pub payer: u32,
 }
 /// The row (group, extent) has the slots and disks that have not yet confirmed the drop of a deleted extent. The row (group, 0)
 /// has the disks that still hold shards of a slot that moved away.
@@ -8074,6 +8233,9 @@ pub struct GarbageRow {
     pub slots: ::prost::alloc::vec::Vec<GarbageSlot>,
     #[prost(uint64, tag = "3")]
     pub deleted_ms: u64,
+    /// See `Payer`.
+    #[prost(uint32, tag = "15")]
+    pub payer: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GarbageSlot {
@@ -8087,6 +8249,27 @@ pub struct GarbageSlot {
 pub struct CommandRow {
     #[prost(message, optional, tag = "1")]
     pub outcome: ::core::option::Option<Outcome>,
+    /// See `Payer`.
+    #[prost(uint32, tag = "15")]
+    pub payer: u32,
+}
+/// The field that all rows have whose keys name no tenant and no bucket. From level 5 on, it has the id of the tenant that is
+/// charged for the row. It is 0 in older rows, and in the rows of the cluster itself.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Payer {
+    #[prost(uint32, tag = "15")]
+    pub payer: u32,
+}
+/// Keyed by (period, bucket, position): the name of a version that has changed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeedRow {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// See `Payer`.
+    #[prost(uint32, tag = "15")]
+    pub payer: u32,
 }
 /// The single row with the counters and other cluster-wide values.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8426,7 +8609,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 258, 259, 260, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 258, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -8652,6 +8835,8 @@ pub mod request {
         NoteKeptBackups(super::NoteKeptBackups),
         #[prost(message, tag = "260")]
         TraceExtent(super::TraceExtent),
+        #[prost(message, tag = "261")]
+        ReportLoad(super::ReportLoad),
         #[prost(message, tag = "200")]
         ListCollections(super::ListCollections),
         #[prost(message, tag = "201")]
@@ -8725,7 +8910,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 258, 259, 260, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 258, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -8945,6 +9130,8 @@ pub mod response {
         NoteKeptBackups(super::NoteKeptBackupsReply),
         #[prost(message, tag = "260")]
         TraceExtent(super::TraceExtentReply),
+        #[prost(message, tag = "261")]
+        ReportLoad(super::ReportLoadReply),
         #[prost(message, tag = "200")]
         ListCollections(super::ListCollectionsReply),
         #[prost(message, tag = "201")]

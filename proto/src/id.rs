@@ -283,8 +283,13 @@ impl TenantTag {
     /// FNV-1a, 64 bits, of the tenant's name. Operators choose the names, so an attacker cannot cause a collision. The
     /// tag separates tenants that hold valid certificates of this cluster.
     pub fn of(tenant: &crate::name::TenantName) -> Self {
+        Self::of_text(tenant.as_str())
+    }
+
+    /// The tag of a name that need not be valid, such as that in a request.
+    pub fn of_text(tenant: &str) -> Self {
         let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
-        for byte in tenant.as_str().bytes() {
+        for byte in tenant.bytes() {
             hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
         }
         Self(hash)

@@ -24,6 +24,7 @@ pub mod keys;
 mod ledger;
 pub mod level;
 pub mod limits;
+mod load;
 pub mod local;
 mod lock;
 pub mod name;

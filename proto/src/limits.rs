@@ -37,6 +37,8 @@ pub const PARTS_MAX: u32 = 10_000;
 pub const UPLOAD_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 /// Cluster time during which completing an upload again gives the same answer.
 pub const COMPLETED_MS: u64 = 24 * 60 * 60 * 1000;
+/// The leader aborts the hidden upload of a slow put after this time without a part and without a sign of life.
+pub const SILENT_PUT_MS: u64 = 6 * HOUR_MS;
 /// Objects up to this size are stored inline in the metadata record.
 pub const INLINE_BYTES_MAX: usize = 4 * 1024;
 /// Objects up to this size are replicated instead of erasure coded, unless the profile says otherwise.
@@ -113,6 +115,8 @@ pub const SNAPSHOT_TIMEOUT_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 pub const LIST_PAGE_MAX: usize = 1000;
 /// Most lookups that one call carries.
 pub const LOOKUPS_MAX: usize = 32;
+/// Most parties in one report of a daemon's load.
+pub const REPORTED_PARTIES_MAX: usize = 256;
 /// Keys or versions that one entry of the log deletes.
 pub const DELETE_KEYS_MAX: usize = 2048;
 /// Items of one `TakeWork`.

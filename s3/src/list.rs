@@ -94,7 +94,7 @@ impl<E: Env> RequestContext<E> {
             bucket.settings().await?;
             return Ok(page);
         };
-        let mut last = Upload { key: after_key, id: after_upload };
+        let mut last = Upload { key: after_key, id: after_upload, details: None };
         loop {
             let after_key = match request.fold(&last.key) {
                 // No key contains this byte, so it sorts after all keys with the prefix.
@@ -115,7 +115,7 @@ impl<E: Env> RequestContext<E> {
                     return Ok(UploadsPage { next: Some(last), ..page });
                 }
                 if let Some(prefix) = folded {
-                    last = Upload { key: prefix.clone(), id: Bytes::new() };
+                    last = Upload { key: prefix.clone(), id: Bytes::new(), details: None };
                     page.prefixes.push(prefix);
                 } else {
                     last = upload.clone();

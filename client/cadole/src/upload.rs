@@ -104,7 +104,7 @@ impl Bucket {
         let mut uploads = Vec::new();
         loop {
             let page = self.client().uploads(ask.clone()).await?;
-            for wire::Upload { id, key } in page.uploads {
+            for wire::Upload { id, key, .. } in page.uploads {
                 uploads.push((ObjectKey::parse(key.clone())?, UploadId(CommandId::from_wire(&id)?)));
                 ask = wire::ListUploads { after_key: key, after_upload: id, ..ask };
             }

@@ -85,7 +85,7 @@ commands! {
             audit: None, approval: Approval::None,
         }
         AbortUpload(abort) {
-            call: "abort-upload" -> AbortUploadReply, tenant, [Tenant, Gateway, Operator],
+            call: "abort-upload" -> AbortUploadReply, tenant, [Writer, Tenant, Gateway, Operator],
             handler: abort_upload -> Done, id: Some(&abort.command_id), level: Level::S3,
             audit: None, approval: Approval::None,
         }
@@ -395,7 +395,8 @@ commands! {
             audit: None, approval: Approval::Signatures(attested(&time.clocks, Statement::Clock)),
         }
         Purge(purge) {
-            handler: purge -> Done, id: None, level: Level::PROTECTION,
+            handler: purge -> Done, id: None,
+            level: if purge.tenants.is_empty() { Level::PROTECTION } else { Level::PURGE_TURNS },
             audit: None, approval: Approval::Signatures(attested(&purge.full, Statement::Full)),
         }
         SwapExtents(swap) {

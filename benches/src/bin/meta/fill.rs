@@ -124,7 +124,7 @@ fn write_pass(
     for (first, group) in (0..).zip(groups) {
         for object in (first..objects.0).step_by(groups.len()).filter(|object| is_in_pass(*object)) {
             let (length, bucket, key) = (model::size(object), objects.bucket(object), model::key(object));
-            let row = wire::ExtentRow { length, missing: 0, bucket, key, version: object + 1 };
+            let row = wire::ExtentRow { length, missing: 0, bucket, key, version: object + 1, payer: 0 };
             writer.put(
                 t::EXTENTS,
                 t::extent_key(*group, model::extent(first_grant, object)),

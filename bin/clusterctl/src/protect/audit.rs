@@ -72,7 +72,7 @@ pub(crate) struct Line {
 impl Line {
     pub(crate) fn of(record: wire::AuditRecord) -> Self {
         let hash = hex(&hash(&record));
-        let wire::AuditRecord { number, time_ms, actor, act, detail, refusal, previous } = record;
+        let wire::AuditRecord { number, time_ms, actor, act, detail, refusal, previous, payer: _ } = record;
         let wire::Holder { identity: actor, serial } = actor.unwrap_or_default();
         Self {
             number,
@@ -99,6 +99,7 @@ impl Line {
             detail: line.detail.clone(),
             refusal: line.refusal.clone(),
             previous: bytes(&line.previous),
+            payer: 0,
         };
         ensure!(
             Self::of(record.clone()) == line,
