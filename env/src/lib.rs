@@ -10,7 +10,8 @@
 //! buffers, batches, an explicit flush) and above RocksDB (get, ordered scan, atomic batch, sync, checkpoint).
 //! These are narrow contracts, which a simulator can keep exactly.
 //!
-//! Only [`rpc`] and [`rounds`] have behaviour of their own: requests and replies over a [`Net`], and their batching.
+//! Only [`rpc`], [`rounds`] and [`fair`] have behaviour of their own: requests and replies over a [`Net`], their batching, and the
+//! turns of tenants.
 
 use std::future::Future;
 
@@ -20,6 +21,7 @@ pub mod clock;
 #[cfg(feature = "conformance")]
 pub mod conformance;
 pub mod disk;
+pub mod fair;
 pub mod histogram;
 pub mod kv;
 pub mod lock;

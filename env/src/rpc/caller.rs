@@ -13,7 +13,7 @@ use proto::wire::response;
 use proto::{ErrorCode, Failure, Identity, Remedy, Request, calls, frame, wire};
 
 use super::hello::{Local, Software};
-use super::stream::{Payload, StreamError, read_header};
+use super::stream::{Origin, Payload, StreamError, read_header};
 use crate::net::{Connection, Expect, NetError, SendStream};
 use crate::{Clock, Elapsed, Env, Monotonic, Net, Rng, SharedLock};
 
@@ -344,13 +344,13 @@ impl<E: Env> Caller<E> {
                 Err(Failure::new(ErrorCode::TooLarge, "the reply's payload is over the limit").into())
             }
             Some(result) => {
-                let payload =
-                    Payload::new(recv, response.payload_bytes).collect().await.map_err(|failure| {
-                        CallError::Net {
-                            address: target.address.clone(),
-                            error: NetError::Lost(failure.message),
-                        }
-                    })?;
+                let payload = Payload::new(recv, response.payload_bytes, Origin::default())
+                    .collect()
+                    .await
+                    .map_err(|failure| CallError::Net {
+                    address: target.address.clone(),
+                    error: NetError::Lost(failure.message),
+                })?;
                 let (peer, software) = (connected.connection.peer().clone(), connected.software);
                 Ok(Reply { result, payload, cluster_time_ms, members_version, software, peer })
             }

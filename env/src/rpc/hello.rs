@@ -7,6 +7,7 @@ use proto::level::SOFTWARE;
 use proto::{ClusterId, ErrorCode, Failure, InvalidInput, Level, Role, wire};
 
 use super::{Requests, Tally, Trust};
+use crate::fair::LoadMeter;
 
 /// The facts about this process that each greeting contains, and its knowledge of peers. All clones refer to the same process.
 #[derive(Clone, Debug)]
@@ -19,6 +20,7 @@ pub struct Local {
     trust: Arc<Trust>,
     tally: Arc<Tally>,
     requests: Arc<Requests>,
+    load: Arc<LoadMeter>,
 }
 
 /// The software of a peer, as its greeting says.
@@ -51,6 +53,7 @@ impl Local {
             trust: Arc::default(),
             tally: Arc::default(),
             requests: Arc::default(),
+            load: Arc::default(),
         }
     }
 
@@ -67,6 +70,11 @@ impl Local {
     /// The requests that this process has answered.
     pub fn requests(&self) -> &Requests {
         &self.requests
+    }
+
+    /// The load of each tenant that this process has not reported yet.
+    pub fn load(&self) -> &LoadMeter {
+        &self.load
     }
 
     /// Records the cluster of this process. Only the first call sets it.

@@ -26,6 +26,6 @@ pub use hello::{Local, Software};
 pub use leader::Leader;
 pub use requests::{Answered, Requests};
 pub use server::{Answer, Handler, Incoming, RecvOf, UNKNOWN_CALL, serve};
-pub use stream::Payload;
+pub use stream::{Origin, Payload};
 pub use tally::Tally;
 pub use trust::Trust;

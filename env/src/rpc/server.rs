@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tracing::{Instrument, debug, info_span, warn};
 
 use super::hello::{Local, Software, parse_cluster};
-use super::stream::{Payload, StreamError, read_header};
+use super::stream::{Origin, Payload, StreamError, read_header};
 use crate::net::{Connection, Listener, SendStream};
 use crate::{Clock, Elapsed, Env, Lock, Net, Spawn};
 
@@ -96,7 +96,9 @@ pub async fn serve<E: Env, H: Handler<E>>(
 ) {
     // `_serving` is dropped with this future. Each connection waits for that.
     let (_serving, ended) = watch::channel(());
+    let mut connections = 0;
     while let Some(connection) = listener.accept().await {
+        connections += 1;
         local.trust().note_certificate(&connection);
         let serving = Serving {
             was_revoked: local.trust().refuses(&connection),
@@ -105,6 +107,7 @@ pub async fn serve<E: Env, H: Handler<E>>(
             local: local.clone(),
             handler: handler.clone(),
             connection,
+            number: connections,
             ended: ended.clone(),
         };
         let span = info_span!(
@@ -128,6 +131,8 @@ struct Serving<E: Env, H> {
     local: Local,
     handler: H,
     connection: <E::Net as Net>::Connection,
+    /// Tells the connection from the others of this server.
+    number: u64,
     ended: watch::Receiver<()>,
     /// Whether the peer's certificate was revoked before this connection began.
     was_revoked: bool,
@@ -166,7 +171,9 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
     async fn requests(self: &Arc<Self>, greeted: Greeted) {
         // `_connected` is dropped with this future. Each request waits for that.
         let (_connected, gone) = watch::channel(());
+        let mut origin = Origin { connection: self.number, stream: 0 };
         while let Ok((send, recv)) = self.connection.accept().await {
+            origin.stream += 1;
             if !self.was_revoked && self.local.trust().refuses(&self.connection) {
                 // The peer connects again. Then it shows a new certificate, or learns why it is refused.
                 return self.connection.close("the certificate is revoked");
@@ -176,7 +183,7 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
             let task = async move {
                 tokio::select! {
                     biased;
-                    () = serving.answer(send, recv, greeted) => {}
+                    () = serving.answer(send, recv, origin, greeted) => {}
                     _ = gone.changed() => debug!("connection lost before the answer"),
                 }
             };
@@ -196,8 +203,8 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
         Ok(Greeted { cluster, software: Arc::new(software) })
     }
 
-    async fn answer<S: SendStream>(&self, mut send: S, recv: RecvOf<E>, greeted: Greeted) {
-        let answer = match self.receive(recv, greeted).await {
+    async fn answer<S: SendStream>(&self, mut send: S, recv: RecvOf<E>, origin: Origin, greeted: Greeted) {
+        let answer = match self.receive(recv, origin, greeted).await {
             Ok(answer) => answer,
             Err(StreamError::Net(error)) => return debug!(%error, "request lost"),
             Err(StreamError::Invalid(failure)) => {
@@ -212,7 +219,12 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
         }
     }
 
-    async fn receive(&self, mut recv: RecvOf<E>, greeted: Greeted) -> Result<Answer, StreamError> {
+    async fn receive(
+        &self,
+        mut recv: RecvOf<E>,
+        origin: Origin,
+        greeted: Greeted,
+    ) -> Result<Answer, StreamError> {
         let header = read_header::<wire::Request, _>(&mut recv);
         let request = match self.env.clock().timeout(HEADER_TIMEOUT, header).await {
             Ok(request) => request?,
@@ -224,7 +236,7 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
         let (clock, name) =
             (self.env.clock(), request.call.as_ref().map_or("unknown", |call| calls::rule(call).name));
         let began = clock.now();
-        let result = match self.parse(request, recv, greeted) {
+        let result = match self.parse(request, recv, origin, greeted) {
             Ok(incoming) => {
                 let timeout = incoming.timeout;
                 let work = Box::pin(self.handler.handle(incoming)).instrument(trace);
@@ -259,6 +271,7 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
         &self,
         request: wire::Request,
         recv: RecvOf<E>,
+        origin: Origin,
         Greeted { cluster: peer_cluster, software: peer_software }: Greeted,
     ) -> Result<Incoming<E>, Failure> {
         let refuse = |code, text: &str| Err(Failure::new(code, text));
@@ -297,7 +310,7 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
             return refuse(ErrorCode::InvalidRequest, "the id of the request's access key is not valid");
         }
         let timeout = Duration::from_millis(request.timeout_ms);
-        let payload = Payload::new(recv, request.payload_bytes);
+        let payload = Payload::new(recv, request.payload_bytes, origin);
         Ok(Incoming { peer, peer_serial, peer_cluster, peer_software, access_key, call, timeout, payload })
     }
 

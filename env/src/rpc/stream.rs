@@ -95,15 +95,30 @@ pub(super) async fn read_header<M: Message + Default, R: RecvStream>(recv: &mut 
     frame::decode(read_exact(recv, length).await?).map_err(invalid)
 }
 
+/// The place of a request among those that a server has received.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Origin {
+    /// The number of the connection. One certificate may be in use on a slow link and on a fast one.
+    pub connection: u64,
+    /// The number of the stream within its connection. A peer sends the bytes of earlier streams first.
+    pub stream: u64,
+}
+
 /// The raw bytes after a header. Dropping the payload tells the peer to stop sending.
 pub struct Payload<R> {
     recv: R,
     remaining: u64,
+    origin: Origin,
 }
 
 impl<R: RecvStream> Payload<R> {
-    pub(super) fn new(recv: R, announced: u64) -> Self {
-        Self { recv, remaining: announced }
+    pub(super) fn new(recv: R, announced: u64, origin: Origin) -> Self {
+        Self { recv, remaining: announced, origin }
+    }
+
+    /// The stream on which the payload of a request arrives, and on which the answer leaves.
+    pub fn origin(&self) -> Origin {
+        self.origin
     }
 
     /// Number of announced bytes that have not been read.
