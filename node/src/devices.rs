@@ -14,6 +14,15 @@ use crate::node::Node;
 pub(crate) struct Devices(Lock<BTreeMap<DiskId, Hardware>>);
 
 impl Devices {
+    /// Whether the disk's device is known to be a hard disk.
+    pub(crate) fn is_rotating(&self, disk: DiskId) -> bool {
+        let devices = self.0.lock();
+        devices
+            .get(&disk)
+            .and_then(|hardware| hardware.device.as_ref())
+            .is_some_and(|device| device.is_rotating)
+    }
+
     /// Adds the device of its disk to a report.
     pub(crate) fn complete(&self, report: &mut wire::DiskReport) {
         let Hardware { device, smart } = self.0.lock().get(&DiskId(report.disk)).cloned().unwrap_or_default();

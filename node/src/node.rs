@@ -32,7 +32,7 @@ pub(crate) struct Node<E: DaemonEnv> {
     pub(crate) membership: Membership<E>,
     pub(crate) repair: Repair,
     pub(crate) scrub: Scrub<KvOf<E>>,
-    pub(crate) traffic: Traffic,
+    pub(crate) traffic: Traffic<E::Clock>,
 }
 
 impl<E: DaemonEnv> Node<E> {
@@ -44,7 +44,7 @@ impl<E: DaemonEnv> Node<E> {
             membership: Membership::new(env.clone(), &options, advertised),
             repair: Repair::new(&options),
             scrub: Scrub::default(),
-            traffic: Traffic::new(&options),
+            traffic: Traffic::new(env.clock(), &options),
             env,
             options,
         }

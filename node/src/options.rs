@@ -13,10 +13,15 @@ use crate::hours::Hours;
 
 /// The memory for repairs, for each disk: two runs of `rs-4-2`, with their sources.
 const REPAIR_BYTES_OF_DISK: u64 = 64 << 20;
+/// The memory for the reads of clients, and as much for their writes, for each disk. One tenant gets two thirds of it, which are
+/// two batches of the disk's log.
+const PAYLOAD_BYTES_OF_DISK: u64 = 24 << 20;
+/// A node with fewer disks gets the memory of this many. Such disks are often SSDs or arrays, which serve more at once.
+const PAYLOAD_DISKS_MIN: usize = 4;
 
 /// The settings of a storage node.
 ///
-/// An operator sets them in a configuration file, except `heartbeat`, `disk_retry`, the bounds of work in flight, `page_max`,
+/// An operator sets them in a configuration file, except `heartbeat`, `disk_retry`, `run_bytes`, `page_max`,
 /// `queue_max` and `knows`. `docs/configuration.md` lists the keys of the file.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -39,7 +44,7 @@ pub struct Options {
     /// Time between two attempts to open a disk that could not be opened.
     pub disk_retry: Duration,
     /// Largest number of bytes of shards in flight. Writes and reads of clients each have this bound, and reads of other nodes
-    /// four times as much.
+    /// three times as much. Each disk has an equal part of it.
     pub payload_bytes_in_flight: ByteSize,
     /// Bytes of shards that the node reconstructs at the same time.
     pub repair_bytes_in_flight: ByteSize,
@@ -89,6 +94,8 @@ impl Options {
         disks: Vec<DiskOptions>,
     ) -> Self {
         let repair_bytes_in_flight = ByteSize(disks.len().max(1) as u64 * REPAIR_BYTES_OF_DISK);
+        let payload_bytes_in_flight =
+            ByteSize(disks.len().max(PAYLOAD_DISKS_MIN) as u64 * PAYLOAD_BYTES_OF_DISK);
         Self {
             id,
             site,
@@ -99,7 +106,7 @@ impl Options {
             metas,
             heartbeat: Duration::from_secs(1),
             disk_retry: Duration::from_secs(10),
-            payload_bytes_in_flight: ByteSize(64 << 20),
+            payload_bytes_in_flight,
             repair_bytes_in_flight,
             run_bytes: RUN_BYTES_MAX,
             scrub_period: Duration::from_hours(14 * 24),

@@ -11,7 +11,6 @@ use crate::membership::agent;
 use crate::node::Node;
 use crate::options::{Options, StartError};
 use crate::repair::{reconcile, work};
-use crate::traffic::budget::DiskBudget;
 use crate::traffic::service::ShardService;
 
 /// How long writes under way may take when the node stops.
@@ -53,6 +52,7 @@ impl<E: DaemonEnv> Server<E> {
         let mut tasks = vec![
             env.spawn().spawn("serve", serving),
             env.spawn().spawn("agent", agent::run(node.clone())),
+            env.spawn().spawn("load", agent::report_load(node.clone())),
             env.spawn().spawn("devices", devices::follow(node.clone())),
             env.spawn().spawn("work", work::run(node.clone())),
             env.spawn().spawn("reconcile", reconcile::run(node.clone())),
@@ -87,7 +87,8 @@ impl<E: DaemonEnv> Server<E> {
         }
         let clock = self.node.env.clock();
         let writes = &self.node.traffic.writes;
-        [&self.node.traffic.reads, &self.node.traffic.peer_reads].into_iter().for_each(DiskBudget::refuse);
+        self.node.traffic.reads.refuse();
+        self.node.traffic.peer_reads.refuse();
         if let Err(Elapsed) = clock.timeout(STOP_TIMEOUT, writes.close()).await {
             warn!("writes under way did not end in time");
         }

@@ -160,6 +160,10 @@ pub struct Node {
     pub data: PathBuf,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<ByteSize>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transfer_memory_per_disk: Option<ByteSize>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repair_memory_per_disk: Option<ByteSize>,
     #[serde(default)]
     pub disk_engine: DiskEngine,
     #[serde(default = "defaults::only_mounted")]
@@ -455,7 +459,23 @@ impl Node {
                 hours.parse().map_err(|error| InvalidInput::new(format!("node.scrub_hours: {error}")))?;
         }
         options.orphan_period = Duration::from_secs(self.orphan_period_s);
+        if let Some(per_disk) = self.transfer_memory_per_disk {
+            options.payload_bytes_in_flight = self.for_all_disks("transfer_memory_per_disk", per_disk)?;
+        }
+        if let Some(per_disk) = self.repair_memory_per_disk {
+            options.repair_bytes_in_flight = self.for_all_disks("repair_memory_per_disk", per_disk)?;
+        }
         Ok(options)
+    }
+
+    /// The memory of the node, from that of each disk.
+    fn for_all_disks(&self, key: &str, per_disk: ByteSize) -> Result<ByteSize, InvalidInput> {
+        let (least, most) = (ByteSize(proto::limits::SHARD_BYTES_MAX as u64), ByteSize(1 << 30));
+        if !(least.0..=most.0).contains(&per_disk.0) {
+            let text = format!("node.{key} is {per_disk}: choose from {least}, the largest shard, to {most}");
+            return Err(InvalidInput::new(text));
+        }
+        Ok(ByteSize(per_disk.0 * self.disks.len().max(1) as u64))
     }
 }
 
@@ -546,6 +566,8 @@ mod tests {
             ("rack = \"r1\"", "rack = \"R 1\"", "allowed are"),
             ("rack = \"r1\"", "rack = \"r1\"\naudit_period_s = 0", "node.audit_period_s is 0"),
             ("rack = \"r1\"", "rack = \"r1\"\nscrub_hours = \"night\"", "write for example 20-6"),
+            ("rack = \"r1\"", "rack = \"r1\"\ntransfer_memory_per_disk = 24", "is 24 B: choose from 4"),
+            ("rack = \"r1\"", "rack = \"r1\"\nrepair_memory_per_disk = \"2GiB\"", "node.repair_memory_per_disk is 2"),
             ("rack = \"r1\"", "rack = \"r1\"\norphan_period_s = 0", "node.orphan_period_s is 0"),
             ("rack = \"r1\"", "rack = \"r1\"\ncache = \"1MB\"", "node.cache is 976"),
             ("rack = \"r1\"", "rack = \"r1\"\ndisk_engine = \"sync\"", "expected `best` or `threads`"),

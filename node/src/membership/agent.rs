@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::fair::LoadMeter;
 use env::rpc::Tally;
 use env::{Clock, DaemonEnv, Net};
 use futures_util::future::join4;
@@ -49,6 +50,14 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
     // Disks that open later are registered later.
     let _ = node.env.clock().timeout(DISKS_WITHIN, node.disks.all_tried()).await;
     join4(stay_registered(&node), follow_map(&node), follow_level(&node), keep_watch(&node)).await;
+}
+
+/// Tells the leader which tenants keep this node busy, until dropped.
+pub(crate) async fn report_load<E: DaemonEnv>(node: Arc<Node<E>>) {
+    loop {
+        node.env.clock().sleep(LoadMeter::REPORT_EVERY).await;
+        node.membership.local.load().report(|report| node.membership.ask(report)).await;
+    }
 }
 
 /// Reports calls to the audit log, and follows the voters, so that the node knows them before the first drop.

@@ -63,9 +63,8 @@ pub(crate) struct Repair {
 
 impl Repair {
     pub(crate) fn new(options: &Options) -> Self {
-        let bytes = u32::try_from(options.repair_bytes_in_flight.0).unwrap_or(u32::MAX);
         Self {
-            memory: FairBudget::new(bytes),
+            memory: FairBudget::new(options.repair_bytes_in_flight.0),
             lost: LostQueue::new(options.queue_max),
             reports: Coalesced::default(),
             repair_pace: Pacer::default(),

@@ -79,7 +79,7 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
         slot: SlotIndex,
     ) -> Self {
         let bytes = RUNS_IN_FLIGHT * node.options.run_bytes.max(placement.geometry.shard_bytes());
-        let in_flight = Budget::new(u32::try_from(bytes).unwrap_or(u32::MAX), usize::MAX);
+        let in_flight = Budget::new(bytes as u64, usize::MAX);
         Self { node, store, placement, slot, codec: Codec::new(placement.geometry), in_flight }
     }
 

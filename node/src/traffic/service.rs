@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use codec::digest;
-use env::rpc::{Answer, Handler, Incoming};
+use env::fair::Party;
+use env::rpc::{Answer, Handler, Incoming, Origin};
 use env::{Clock, DaemonEnv, Disks, Elapsed, Net, Priority};
 use proto::calls::Service;
 use proto::grant::Scope;
@@ -20,6 +21,7 @@ use proto::{
 };
 
 use super::orphans;
+use super::passage::{Access, attach};
 use crate::disks::StoreOf;
 use crate::membership::map::WriteVerdict;
 use crate::node::Node;
@@ -55,7 +57,7 @@ impl<E: DaemonEnv> Handler<E> for ShardService<E> {
         match call {
             Call::WriteShard(call) => self.write(call, incoming).await,
             Call::ReadShard(call) if call.following > 0 => self.read_run(call, &incoming.peer).await,
-            Call::ReadShard(call) => self.read(call, &incoming.peer).await,
+            Call::ReadShard(call) => self.read(call, &incoming.peer, incoming.payload.origin()).await,
             Call::ListShards(call) => self.list(call, &incoming.peer).await,
             Call::ListOrphans(call) => {
                 let page = orphans::list(&self.0, &self.store(DiskId(call.disk))?, call).await?;
@@ -107,7 +109,10 @@ impl<E: DaemonEnv> ShardService<E> {
         } else {
             self.admit_writer(&incoming.peer, &name, &store)?
         };
-        let spent = self.0.traffic.writes.spend(disk, shard_bytes).await?;
+        let (writes, clock) = (&self.0.traffic.writes, self.0.env.clock());
+        let (party, began) = (Party::of(&incoming.peer, Some(tenant_tag)), clock.now());
+        let (mut window, memory) = writes.reserve(&party, incoming.payload.origin(), disk, announced).await?;
+        let waited_for_memory = clock.now().since(began);
         let mut shard = NewShard::new(name, epoch, tenant_tag, shard_bytes)?;
         shard = shard.with_code(code).with_hint(call.hint)?;
         let arrival = async {
@@ -117,15 +122,25 @@ impl<E: DaemonEnv> ShardService<E> {
             Ok::<_, Failure>(())
         };
         // Until the shard has arrived, its share of the memory for payloads is not available to others.
-        self.0.env.clock().timeout(PAYLOAD_WITHIN, arrival).await.map_err(|Elapsed| {
+        clock.timeout(PAYLOAD_WITHIN, arrival).await.map_err(|Elapsed| {
             let text = format!("the shard did not arrive within {} s", PAYLOAD_WITHIN.as_secs());
             Failure::new(ErrorCode::DeadlineExceeded, text)
         })??;
+        window.count_as_moved();
+        drop(window);
         let shard = shard.check(&call.block_crc32c)?;
+        let arrived = clock.now();
+        let place = writes.take_place(&party, disk, announced, Access::Direct).await;
+        self.0.membership.local.load().add(
+            &party,
+            1,
+            announced,
+            waited_for_memory + clock.now().since(arrived),
+        );
         let node = self.0.clone();
         let work = async move {
             let written = node.timed(disk, priority, store.put(shard, priority)).await;
-            drop(spent);
+            drop((place, memory));
             written
         };
         let written = self.0.finish("write-shard", work).await??;
@@ -204,7 +219,7 @@ impl<E: DaemonEnv> ShardService<E> {
         }
     }
 
-    async fn read(&self, call: wire::ReadShard, peer: &Identity) -> Result<Answer, Failure> {
+    async fn read(&self, call: wire::ReadShard, peer: &Identity, origin: Origin) -> Result<Answer, Failure> {
         let name = shard_name(call.shard.clone())?;
         self.check_grant(peer, &call.grant, Scope::Read(name.extent))?;
         let disk = DiskId(call.disk);
@@ -215,17 +230,29 @@ impl<E: DaemonEnv> ShardService<E> {
         let record = record.unwrap_or(HEADER_BYTES);
         let bytes = if asked == 0 { record } else { record.min(asked) };
         let priority = priority_of(&call, peer);
-        let budget =
-            if priority == Priority::Client { &self.0.traffic.reads } else { &self.0.traffic.peer_reads };
-        let spent = budget.spend(disk, bytes).await?;
-        let reading = store.read(name, call.first_block, call.blocks, priority);
-        let read = match self.0.timed(disk, priority, reading).await {
-            Ok(read) => read,
-            Err(error) => {
-                self.0.note_lost(disk, &name, &error);
-                return Err(error.into());
-            }
+        let reading = async {
+            let read = store.read(name, call.first_block, call.blocks, priority);
+            self.0.timed(disk, priority, read).await.inspect_err(|error| self.0.note_lost(disk, &name, error))
         };
+        let mut read;
+        if priority == Priority::Client {
+            let (reads, clock, bytes) = (&self.0.traffic.reads, self.0.env.clock(), bytes as u64);
+            let named = (call.tenant_tag != 0).then_some(TenantTag(call.tenant_tag));
+            let (party, began) = (Party::of(peer, named), clock.now());
+            let (mut window, memory) = reads.reserve(&party, origin, disk, bytes).await?;
+            let access = if self.0.devices.is_rotating(disk) { Access::Seek } else { Access::Direct };
+            let _place = reads.take_place(&party, disk, bytes, access).await;
+            let waited = clock.now().since(began);
+            read = reading.await?;
+            self.0.membership.local.load().add(&party, 1, read.bytes.len() as u64, waited);
+            // The network drops the bytes when it has sent them.
+            window.count_as_moved();
+            read.bytes = attach(read.bytes, (window, memory));
+        } else {
+            let memory = self.0.traffic.peer_reads.spend(disk, bytes).await?;
+            read = reading.await?;
+            read.bytes = attach(read.bytes, memory);
+        }
         check_tenant(peer, read.tenant_tag)?;
         if call.digest {
             let (shard_bytes, digest) = (read.shard_bytes, Some(digest(&read.bytes)));
@@ -234,7 +261,7 @@ impl<E: DaemonEnv> ShardService<E> {
             return Ok(Answer::new(Reply::ReadShard(reply)));
         }
         let (reply, bytes) = describe(read, peer);
-        Ok(Answer { payload: vec![spent.attach(bytes)], ..Answer::new(Reply::ReadShard(reply)) })
+        Ok(Answer { payload: vec![bytes], ..Answer::new(Reply::ReadShard(reply)) })
     }
 
     /// Answers with the shards of a run, up to the first one that cannot be read.
@@ -268,7 +295,7 @@ impl<E: DaemonEnv> ShardService<E> {
             payload.push(bytes);
         }
         // The last shard is sent last.
-        let last = payload.pop().map(|last| spent.attach(last));
+        let last = payload.pop().map(|last| attach(last, spent));
         payload.extend(last);
         Ok(Answer { payload, ..Answer::new(Reply::ReadShard(reply)) })
     }
