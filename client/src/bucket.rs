@@ -16,6 +16,7 @@ use proto::{BucketName, ErrorCode, Failure, ObjectKey, TenantName, wire};
 use crate::error::{DeleteError, Error, GetError, PutError, SourceError};
 use crate::get::ObjectStream;
 use crate::listing::{ListOptions, Listing, VersionsPage};
+use crate::memory::Lender;
 use crate::object::{ObjectInfo, ObjectStat, Precondition, Receipt, S3Object, check_metadata};
 use crate::options::{GetOptions, PutOptions};
 use crate::put::Put;
@@ -35,6 +36,7 @@ pub struct Bucket<E: Env> {
     tenant: TenantName,
     name: BucketName,
     pub(crate) bypass: bool,
+    pub(crate) lender: Option<Arc<dyn Lender>>,
 }
 
 impl<E: Env> fmt::Debug for Bucket<E> {
@@ -46,7 +48,14 @@ impl<E: Env> fmt::Debug for Bucket<E> {
 
 impl<E: Env> Bucket<E> {
     pub(crate) fn new(session: Arc<Session<E>>, tenant: TenantName, name: BucketName) -> Self {
-        Self { session, tenant, name, bypass: false }
+        Self { session, tenant, name, bypass: false, lender: None }
+    }
+
+    /// A handle for one put, which takes its memory from `lender`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn borrowing_from(&self, lender: Arc<dyn Lender>) -> Self {
+        Self { lender: Some(lender), ..self.clone() }
     }
 
     /// The name of the bucket.
@@ -118,7 +127,7 @@ impl<E: Env> Bucket<E> {
         let encryption = known.and_then(|known| known.encryption.clone());
         let hint =
             encryption.map(|encryption| wire::Encryption { salts: vec![0], ..encryption }.encode_to_vec());
-        let put = Put::new(self.session(), &self.tenant, &self.name, key, options);
+        let put = Put::new(self, key, options);
         put.encrypted(hint.unwrap_or_default().into()).run(source, Some(Parts::new(known)), facts).await
     }
 
@@ -146,7 +155,7 @@ impl<E: Env> Bucket<E> {
         F: Future<Output = Result<Option<wire::S3Facts>, SourceError>> + Send,
     {
         check_metadata(&options.content_type, &options.user_metadata)?;
-        let put = Put::new(self.session(), &self.tenant, &self.name, key, options);
+        let put = Put::new(self, key, options);
         put.encrypted(encryption).run(source, None, facts).await
     }
 

@@ -81,7 +81,7 @@ impl<E: Env> Cluster<E> {
     }
 
     /// Waits until the slow puts that have failed or were dropped have removed their parts, which takes at most ten seconds. A
-    /// program calls this before it ends. Otherwise the parts stay for a week.
+    /// program calls this before it ends. Otherwise the parts stay for six hours.
     pub async fn settle(&self) {
         self.session.aborts.closed().await;
     }
@@ -96,6 +96,20 @@ impl<E: Env> Cluster<E> {
     #[must_use]
     pub fn acting_for(&self, access_key: &str) -> Self {
         Self { session: Arc::new(self.session.acting_for(access_key)) }
+    }
+
+    /// Like [`acting_for`](Self::acting_for), for a gateway with many tenants. The calls and transfers through the handle take turns
+    /// with those of other parties.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn serving(&self, party: env::fair::Party, access_key: Option<&str>) -> Self {
+        Self { session: Arc::new(self.session.serving(party, access_key)) }
+    }
+
+    /// Tells the leader the load that a gateway has counted since its last report.
+    #[doc(hidden)]
+    pub async fn report_load(&self) {
+        self.session.local.load().report(|report| self.session.ask(report)).await;
     }
 
     /// Returns an access key with its sealed secret, for gateways.

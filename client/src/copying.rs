@@ -96,8 +96,7 @@ impl<E: Env> Bucket<E> {
     ) -> Result<Stored, PutError> {
         let options =
             PutOptions { size_hint: Some(piece.range.end - piece.range.start), ..PutOptions::default() };
-        let put =
-            Put::new(self.session(), self.tenant(), self.name(), key, options).encrypted(piece.encryption);
+        let put = Put::new(self, key, options).encrypted(piece.encryption);
         piece
             .part
             .into_iter()

@@ -13,7 +13,9 @@
 //! - A get returns correct bytes or an error, never wrong bytes. Each 64 KiB block is verified when it arrives.
 //!   Missing blocks are reconstructed from verified blocks. The last piece of a whole object is returned only
 //!   when the checksum of the object is correct.
-//! - A put or a get holds at most three stripes in memory, whatever the size of the object.
+//! - A put or a get holds at most three stripes in memory, and at most 128 MiB with their parity, whatever the
+//!   size of the object.
+//! - On a slow link, the stripes of all transfers wait for each other, and their time limits do not run meanwhile.
 //! - A put may take up to a week. A slow put commits its stripes as the parts of a hidden upload.
 //! - One slow or dead disk stops neither a put nor a get. A get asks other shards after three times the median
 //!   latency, at most after a second. A put moves to another group, or continues without the disk as long as
@@ -73,11 +75,14 @@ mod get;
 mod group;
 mod incident;
 mod keys;
+mod lanes;
 mod latency;
 mod leases;
+mod link;
 mod listing;
 mod lookups;
 mod maintenance;
+mod memory;
 mod object;
 mod options;
 mod portal;
@@ -99,6 +104,8 @@ pub use error::{DeleteError, Error, GetError, PutError, Reasons, SourceError};
 pub use exact::{CopyError, Selection};
 pub use get::ObjectStream;
 pub use listing::{ListOptions, Listing, Page, S3ObjectPage, VersionsPage};
+#[doc(hidden)]
+pub use memory::Lender;
 pub use object::{ObjectInfo, ObjectStat, Precondition, Receipt, S3Object, Tolerance};
 pub use options::{GetOptions, Options, PutOptions};
 pub use resumable::{Resumable, Resumed};

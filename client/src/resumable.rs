@@ -143,7 +143,7 @@ impl<E: Env> Resumable<E> {
             return Err(InvalidInput::new("an upload gets its metadata when it begins").into());
         }
         let Self { bucket, key, id, named, stored } = self;
-        let put = Put::new(bucket.session(), bucket.tenant(), bucket.name(), &key, options);
+        let put = Put::new(&bucket, &key, options);
         Ok(put.run(source, Some(Parts::resuming(id, named, stored)), ready(Ok(None))).await?.0)
     }
 }

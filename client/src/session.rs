@@ -4,29 +4,42 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use env::fair::{FairSemaphore, Party, Permit};
 use env::rpc::{CallError, Caller, Leader, Local};
 use env::{Clock, Env, Lock, NetError, Rng};
-use proto::{ClusterId, CommandId, ErrorCode, ExtentId, GroupId, Request, Timestamp, limits, wire};
+use proto::{ClusterId, CommandId, ErrorCode, ExtentId, Failure, GroupId, Request, Timestamp, limits, wire};
 use tokio::sync::watch;
 
 use crate::error::Error;
 use crate::group::{Group, SlotPlace};
+use crate::lanes::Lanes;
 use crate::latency::Latencies;
 use crate::leases::WriteLeases;
+use crate::link::{Direction, InFlight, Link};
 use crate::lookups::Lookups;
 use crate::options::Options;
 use crate::put::parts::PART_TIME;
 use crate::put::shard::ShardRounds;
 use crate::suspects::Suspects;
 
+/// The calls of a gateway's tenants that wait for the metadata service at the same time. The connection has 256 streams, and the
+/// gateway needs a few for itself.
+const CALLS_MAX: u64 = 240;
+
 /// The state that all operations on a cluster share.
+#[derive(Clone)]
 pub(crate) struct Session<E: Env> {
     pub(crate) env: E,
     pub(crate) local: Local,
     pub(crate) leader: Leader<E>,
     pub(crate) options: Arc<Options>,
-    pub(crate) shard_rounds: Arc<ShardRounds>,
+    pub(crate) shard_rounds: Arc<ShardRounds<E>>,
+    pub(crate) lanes: Arc<Lanes<E>>,
+    link: Arc<Link<E::Clock>>,
     lookups: Arc<Lookups<E>>,
+    /// The party for which a gateway uses this session. It takes turns with the gateway's other parties.
+    pub(crate) party: Option<Party>,
+    calls: FairSemaphore,
     /// Whether the calls name an access key, which only those of a gateway may.
     is_gateway: bool,
     /// Maximum number of stripes of an extent, if that is less than the format allows.
@@ -51,6 +64,10 @@ impl<E: Env> Session<E> {
         Self {
             lookups: Lookups::new(leader.clone()),
             shard_rounds: Arc::default(),
+            lanes: Arc::new(Lanes::new(leader.caller())),
+            link: Arc::new(Link::new(env.clock().clone())),
+            party: None,
+            calls: FairSemaphore::new(CALLS_MAX),
             is_gateway: false,
             env,
             local,
@@ -68,22 +85,28 @@ impl<E: Env> Session<E> {
 
     /// A session that shares all state with this one, and whose calls name this access key.
     pub(crate) fn acting_for(&self, access_key: &str) -> Self {
-        Self {
-            env: self.env.clone(),
-            local: self.local.clone(),
-            leader: self.leader.acting_for(access_key),
-            options: self.options.clone(),
-            lookups: self.lookups.clone(),
-            shard_rounds: self.shard_rounds.clone(),
-            is_gateway: true,
-            extent_stripes_max: self.extent_stripes_max.clone(),
-            part_ms: self.part_ms.clone(),
-            aborts: self.aborts.clone(),
-            extents_begun: self.extents_begun.clone(),
-            suspects: self.suspects.clone(),
-            latencies: self.latencies.clone(),
-            leases: self.leases.clone(),
+        Self { leader: self.leader.acting_for(access_key), is_gateway: true, ..self.clone() }
+    }
+
+    /// A session that shares all state with this one, and works for one party of a gateway.
+    pub(crate) fn serving(&self, party: Party, access_key: Option<&str>) -> Self {
+        let session = access_key.map_or_else(|| self.clone(), |key| self.acting_for(key));
+        Self { party: Some(party), ..session }
+    }
+
+    /// Waits until the link has room for a stripe, as [`Link::enter`] does. A gateway does not wait here, since one queue for all
+    /// its tenants would be unfair. Its memory bounds its stripes.
+    pub(crate) async fn enter_link(
+        &self,
+        direction: Direction,
+        bytes: usize,
+        timeout: Duration,
+        note_progress: impl Fn(),
+    ) -> InFlight<E::Clock> {
+        if self.party.is_some() {
+            return InFlight::uncounted(self.env.clock().now());
         }
+        self.link.enter(direction, bytes as u64, timeout, note_progress).await
     }
 
     /// Asks the metadata service, within `Options::timeout`.
@@ -97,7 +120,24 @@ impl<E: Env> Session<E> {
         request: R,
         timeout: Duration,
     ) -> Result<R::Reply, Error> {
-        self.leader.ask(request, timeout).await.map_err(|error| Error::of_call(R::NAME, error))
+        let (_turn, left) = self.take_turn(timeout).await?;
+        self.leader.ask(request, left).await.map_err(|error| Error::of_call(R::NAME, error))
+    }
+
+    /// Waits until a gateway's party may call the metadata service. Also returns the rest of the timeout.
+    async fn take_turn(&self, timeout: Duration) -> Result<(Option<Permit>, Duration), Error> {
+        let Some(party) = &self.party else { return Ok((None, timeout)) };
+        if let Some(turn) = self.calls.try_take(party, 1) {
+            return Ok((Some(turn), timeout));
+        }
+        let clock = self.env.clock();
+        let began = clock.now();
+        let turn = clock.timeout(timeout, self.calls.take(party, 1)).await;
+        let waited = clock.now().since(began);
+        self.local.load().add(party, 0, 0, waited);
+        let text = "too many requests of the tenant wait for the metadata service: send fewer at a time";
+        let turn = turn.map_err(|_| Error::Refused(Failure::new(ErrorCode::Overloaded, text)))?;
+        Ok((Some(turn), timeout.saturating_sub(waited)))
     }
 
     /// Asks the metadata service for an object.

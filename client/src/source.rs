@@ -69,6 +69,11 @@ impl Idle {
         Self { limit, given: Arc::default() }
     }
 
+    /// Notes progress other than bytes from the source.
+    pub(crate) fn note_progress(&self) {
+        self.given.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Waits for `work` as long as there is progress.
     pub(crate) async fn wait<F>(&self, clock: &impl Clock, work: F) -> Result<F::Output, PutError>
     where

@@ -78,7 +78,7 @@ impl<E: Env> Bucket<E> {
         F: Future<Output = Result<Option<wire::S3Facts>, SourceError>> + Send,
     {
         let options = PutOptions { size_hint, ..PutOptions::default() };
-        let put = Put::new(self.session(), self.tenant(), self.name(), key, options);
+        let put = Put::new(self, key, options);
         Ok(put.of_part(upload, number).encrypted(encryption).run(source, None, facts).await?.0)
     }
 
@@ -160,6 +160,7 @@ impl<E: Env> Bucket<E> {
             upload: upload.to_wire(),
             after,
             limit,
+            is_sign_of_life: false,
         };
         session.ask(call).await
     }

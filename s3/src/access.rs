@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Bucket, Cluster, Tenant};
+use env::fair::Party;
 use env::{Clock, Env, Lock, Monotonic, SharedLock};
 use proto::limits::ACCESS_KEY_BYTES_MAX;
 use proto::text::quoted;
@@ -21,7 +22,6 @@ use crate::limits::{Limits, RateOwner, Resources};
 use crate::public::{PublicBucket, PublicLookups};
 use crate::ring::KeyRing;
 use crate::seal::KeyId;
-use crate::semaphore::Party;
 
 /// How long a gateway uses cached access keys and settings of buckets.
 pub(crate) const CACHE_TTL: Duration = Duration::from_secs(10);
@@ -258,8 +258,7 @@ impl<E: Env> Gateway<E> {
 
     /// Operations on behalf of a client.
     pub fn context(&self, caller: Caller) -> RequestContext<E> {
-        let cluster = self.cluster();
-        let cluster = caller.key.as_ref().map_or_else(|| cluster.clone(), |key| cluster.acting_for(key));
+        let cluster = self.cluster().serving(caller.party(), caller.key.as_deref());
         RequestContext { gateway: self.clone(), cluster, caller, requests_bypass: false }
     }
 }
@@ -279,7 +278,7 @@ impl Caller {
     }
 
     pub(crate) fn party(&self) -> Party {
-        if self.key.is_some() { Party::Tenant(self.tenant.clone()) } else { Party::Anonymous }
+        if self.key.is_some() { Party::Tenant(proto::TenantTag::of(&self.tenant)) } else { Party::Anonymous }
     }
 
     pub(crate) fn rate_owner(&self) -> RateOwner {

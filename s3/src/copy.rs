@@ -187,12 +187,13 @@ impl<E: Env> RequestContext<E> {
                 Err(error) => return Err(error),
             }
         }
-        let reader = Box::pin(self.get_object(from_bucket, from.clone())).await.map_err(of_source)?;
+        let reader = self.read_source(from_bucket, from.clone()).await.map_err(of_source)?;
         if reader.head.object.info.version != source.info.version {
             return Ok(None);
         }
         let checksum = options.checksum.map(|kind| (kind, ExpectedChecksum::Unknown));
         let expected = ExpectedBody { size: Some(size), checksum, ..Default::default() };
+        let target = target.borrowing_from(reader.memory_for_put());
         match Box::pin(self.write_object(&target, reader, attributes, expected)).await {
             Err(error) if error.code == Code::PreconditionFailed => Ok(None),
             written => Ok(Some((written?, head.version))),

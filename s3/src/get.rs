@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use client::{Bucket, GetOptions, ObjectStream, S3Object, Source, SourceError};
+use client::{Bucket, GetOptions, Lender, ObjectStream, S3Object, Source, SourceError};
 use env::Env;
 use proto::wire::{Right, Versioning};
 use proto::{ObjectKey, Timestamp};
@@ -14,7 +14,7 @@ use crate::cipher::{CustomerKey, show_plain_sizes};
 use crate::error::{Code, Error};
 use crate::etag::{self, Matches};
 use crate::limits::Transfer;
-use crate::semaphore::Permit;
+use crate::memory::Purpose;
 use crate::verify::Decryption;
 use crate::versions;
 
@@ -257,8 +257,13 @@ impl<E: Env> ObjectReader<E> {
     }
 
     /// The memory of the transfer. A caller that buffers the bytes keeps it until they are sent.
-    pub fn permit(&self) -> Arc<Permit> {
-        self.transfer.permit.clone()
+    pub fn memory(&self) -> Arc<dyn Lender> {
+        self.transfer.memory()
+    }
+
+    /// The memory for the put of a copy that reads from here.
+    pub(crate) fn memory_for_put(&self) -> Arc<dyn Lender> {
+        self.transfer.memory_for_put()
     }
 
     /// Reads until plain bytes are pending. Returns false at the end.
@@ -295,6 +300,24 @@ impl<E: Env> RequestContext<E> {
     ///
     /// `NoSuchKey`, `NoSuchBucket`, `InvalidRange`, `PreconditionFailed`, `NotModified`, `AccessDenied`, `SlowDown`.
     pub async fn get_object(&self, bucket: &str, request: GetRequest) -> Result<ObjectReader<E>, Error> {
+        self.read_object(bucket, request, Purpose::Get).await
+    }
+
+    /// Reads the source of a copy.
+    pub(crate) async fn read_source(
+        &self,
+        bucket: &str,
+        request: GetRequest,
+    ) -> Result<ObjectReader<E>, Error> {
+        Box::pin(self.read_object(bucket, request, Purpose::Copy)).await
+    }
+
+    async fn read_object(
+        &self,
+        bucket: &str,
+        request: GetRequest,
+        purpose: Purpose,
+    ) -> Result<ObjectReader<E>, Error> {
         let bucket = self.bucket(Right::Read, bucket, request.key.as_bytes())?;
         let mut attempts = 0;
         loop {
@@ -314,7 +337,8 @@ impl<E: Env> RequestContext<E> {
                 stream.narrow(decryption.as_ref().map_or(range.clone(), |it| it.decryptor.stored_range()))?;
             }
             let Range { start: offset, end } = stream.range();
-            let transfer = self.begin_transfer(end - offset).await?;
+            let transfer = self.begin_get(purpose, end - offset)?;
+            stream.borrow_from(transfer.memory());
             let first = stream.next().await?;
             // Until the first read, the stream may switch to a newer version with a different size and ETag.
             if stream.info().version == version {

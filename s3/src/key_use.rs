@@ -79,12 +79,13 @@ impl<E: Env> Gateway<E> {
         }
     }
 
-    /// Reports the noted uses and the gateway's sealing keys to the cluster until the future is dropped. Dropping it loses no note.
+    /// Reports the noted uses, the gateway's sealing keys and its load to the cluster until the future is dropped. Dropping it loses no note.
     pub async fn report_key_uses(&self) -> Infallible {
         tokio::select! {
             biased;
             never = self.report_sealing_keys() => never,
             never = self.report_uses() => never,
+            never = self.report_load() => never,
         }
     }
 

@@ -10,7 +10,7 @@
 //! * [`ring`]: sealing keys. [`Keychain`]: tenant keys. `key_cache`: both in a gateway. `seal`, [`Sealer`]: values that metadata servers
 //!   cannot read or change. [`rotation`]: a new sealing key. [`cipher`]: encryption of objects.
 //! * [`digest`]: MD5 and the other checksums, computed beside the put, and compared before anything becomes visible.
-//! * `limits`, `semaphore`, `rate`: how tenants share a gateway. `health`: whether it can serve.
+//! * `limits`, `memory`, `rate`: how tenants share a gateway. `health`: whether it can serve.
 //! * [`put`], [`get`], [`copy`], [`delete`], [`uploads`], [`complete`], [`list`], [`versions`], [`buckets`], `locks`: the operations.
 //!   `long`: large objects that come in one request.
 //! * [`public`]: readers without a signature. [`policy`], [`acl`]: how tenants publish.
@@ -39,6 +39,7 @@ mod limits;
 pub mod list;
 mod locks;
 mod md5_lanes;
+mod memory;
 pub mod policy;
 pub mod portal;
 pub mod public;
@@ -48,7 +49,6 @@ pub mod ring;
 pub mod rotation;
 mod seal;
 mod sealer;
-mod semaphore;
 #[cfg(test)]
 mod tests;
 pub mod uploads;
@@ -65,4 +65,3 @@ pub use limits::Limits;
 pub use ring::KeyRing;
 pub use seal::KeyId;
 pub use sealer::Sealer;
-pub use semaphore::Permit;

@@ -1,35 +1,30 @@
-//! A tenant's limits at a gateway: concurrent requests, memory, and the rates of requests and bytes.
-//!
-//! Small transfers have a quarter of the memory for themselves, so large ones cannot delay them.
+//! A tenant's limits at a gateway: concurrent requests, [memory](crate::memory), and the rates of requests and bytes.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Source, SourceError};
+use client::{Lender, Source, SourceError};
+use env::fair::{FairSemaphore, LoadMeter, Party, Permit};
 use env::{Clock, Env, Lock};
-use proto::TenantName;
+use proto::{Failure, TenantName};
 
 use crate::access::{Gateway, RequestContext};
 use crate::error::{Code, Error};
 use crate::md5_lanes::Hashers;
+use crate::memory::{self, Memory, Pools, Purpose, REQUEST_BYTES_MIN};
 use crate::rate::Rate;
-use crate::semaphore::{FairSemaphore, Party, Permit};
 
-/// Least and most memory that a transfer counts for. The most is about the memory of its stripes, whatever the object's length.
-const TRANSFER_BYTES_MIN: u64 = 64 << 10;
-const TRANSFER_BYTES_MAX: u64 = 12 << 20;
-/// The least memory of a gateway, which has room for one large transfer.
-const MEMORY_BYTES_MIN: u64 = TRANSFER_BYTES_MAX / 3 * 4;
-/// A transfer of at most this length is small.
-const SMALL_BYTES_MAX: u64 = 1 << 20;
 /// The memory that allows one more connection.
 const CONNECTION_BYTES: u64 = 128 << 10;
 /// A request waits at most this long for its turn under a rate. Clients and proxies wait half a minute or more.
 const DEBT_MAX: Duration = Duration::from_secs(15);
 /// A transfer with a limited rate moves in pieces of at most this length, so that its pauses are short.
 const PACED_BYTES_MAX: u64 = 64 << 10;
+/// The time that requests need to end once their connections are closed.
+const ENDED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Sizes for the handling of requests. The simulator has smaller ones.
 #[derive(Clone, Copy, Debug)]
@@ -60,8 +55,7 @@ pub(crate) type RateOwner = (TenantName, Party);
 /// The resources of a gateway.
 pub(crate) struct Resources {
     requests: FairSemaphore,
-    small: FairSemaphore,
-    large: FairSemaphore,
+    pub(crate) pools: Pools,
     pub(crate) hashers: Hashers,
     /// The use of requests and of bytes, for parties with a limit.
     rates: Lock<BTreeMap<RateOwner, (Rate, Rate)>>,
@@ -69,11 +63,9 @@ pub(crate) struct Resources {
 
 impl Resources {
     pub(crate) fn new(limits: &Limits) -> Self {
-        let quarter = limits.memory_bytes.max(MEMORY_BYTES_MIN) / 4;
         Self {
             requests: FairSemaphore::new(limits.connections_max() / 4 * 3),
-            small: FairSemaphore::new(quarter),
-            large: FairSemaphore::new(quarter * 3),
+            pools: Pools::new(limits.memory_bytes),
             hashers: Hashers::default(),
             rates: Lock::default(),
         }
@@ -81,13 +73,12 @@ impl Resources {
 
     /// Whether a small request of a further tenant would be served now.
     pub(crate) fn has_capacity(&self) -> bool {
-        self.requests.has_capacity(1) && self.small.has_capacity(TRANSFER_BYTES_MIN)
+        self.requests.has_capacity(1) && self.pools.small.has_capacity(REQUEST_BYTES_MIN)
     }
 }
 
-/// The memory of a transfer: its bytes and their parity.
-fn memory_for(bytes: u64) -> u64 {
-    bytes.saturating_add(bytes / 2).clamp(TRANSFER_BYTES_MIN, TRANSFER_BYTES_MAX)
+fn no_memory(failure: Failure) -> Error {
+    Error::new(Code::SlowDown, failure.message)
 }
 
 impl<E: Env> Gateway<E> {
@@ -95,6 +86,25 @@ impl<E: Env> Gateway<E> {
     pub fn over_limit(&self, limit: &'static str, code: Code, message: impl Into<String>) -> Error {
         self.cluster().local().requests().record_limit(limit);
         Error::new(code, message)
+    }
+
+    /// Tells the leader which tenants keep this gateway busy, until the future is dropped.
+    pub(crate) async fn report_load(&self) -> Infallible {
+        loop {
+            self.env().clock().sleep(LoadMeter::REPORT_EVERY).await;
+            self.cluster().report_load().await;
+        }
+    }
+
+    /// Aborts the hidden uploads of the puts that were broken off. A gateway calls this after it has closed its connections, and
+    /// before it stops. Otherwise their parts would count for the quotas of their tenants for hours.
+    pub async fn abort_broken_puts(&self) {
+        let (clock, requests) = (self.env().clock(), &self.resources().requests);
+        let deadline = clock.now().after(ENDED_WITHIN);
+        while !requests.has_capacity(requests.capacity()) && clock.now() < deadline {
+            clock.sleep(ENDED_WITHIN / 100).await;
+        }
+        self.cluster().settle().await;
     }
 }
 
@@ -106,7 +116,9 @@ impl<E: Env> RequestContext<E> {
     ///
     /// `SlowDown` when the turn is too far away, or the tenant has its share of the requests in progress.
     pub fn admit(&self) -> Result<(Permit, Duration), Error> {
-        let permit = self.resources().requests.try_take(&self.caller.party(), 1).ok_or_else(|| {
+        let (party, load) = (self.caller.party(), self.gateway().cluster().local().load());
+        load.add(&party, 1, 0, Duration::ZERO);
+        let permit = self.resources().requests.try_take(&party, 1).ok_or_else(|| {
             let text =
                 "the tenant has reached this gateway's limit of concurrent requests: send fewer at a time";
             self.gateway().over_limit("requests", Code::SlowDown, text)
@@ -121,26 +133,33 @@ impl<E: Env> RequestContext<E> {
             return Err(self.gateway().over_limit("request-rate", Code::SlowDown, text));
         }
         rate.spend(1, per_s, now);
+        load.add(&party, 0, 0, wait);
         Ok((permit, wait))
     }
 
-    /// Waits until the request may keep this many bytes in memory.
+    /// Waits until the request may keep a document or a listing of this length in memory.
     ///
     /// # Errors
     ///
     /// `SlowDown` when the memory does not become free soon.
     pub async fn reserve(&self, bytes: u64) -> Result<Permit, Error> {
-        let resources = self.resources();
-        let semaphore = if bytes <= SMALL_BYTES_MAX { &resources.small } else { &resources.large };
-        semaphore.take(self.env().clock(), &self.caller.party(), memory_for(bytes)).await.ok_or_else(|| {
-            let text = "the tenant has used up its share of this gateway's memory: run fewer transfers at a time, or ask an operator \
-                        to give the gateway more memory";
-            self.gateway().over_limit("memory", Code::SlowDown, text)
-        })
+        memory::for_document(self.gateway(), &self.caller.party(), bytes).await.map_err(no_memory)
     }
 
-    /// Waits until the request may transfer this many bytes of an object.
-    pub(crate) async fn begin_transfer(&self, bytes: u64) -> Result<Transfer<E>, Error> {
+    /// Begins the get of this many bytes of an object.
+    pub(crate) fn begin_get(&self, purpose: Purpose, bytes: u64) -> Result<Transfer<E>, Error> {
+        self.check_byte_rate()?;
+        Ok(self.transfer(Memory::of_get(self.gateway().clone(), self.caller.party(), purpose, bytes)))
+    }
+
+    /// Waits until the request may read a body of this length.
+    pub(crate) async fn begin_put(&self, bytes: Option<u64>) -> Result<Transfer<E>, Error> {
+        self.check_byte_rate()?;
+        let memory = Memory::of_put(self.gateway().clone(), self.caller.party(), bytes).await;
+        Ok(self.transfer(memory.map_err(no_memory)?))
+    }
+
+    fn check_byte_rate(&self) -> Result<(), Error> {
         if let Some(per_s) = self.caller.rate_limit.bytes_per_s {
             let now = self.env().clock().now();
             let debt =
@@ -152,32 +171,49 @@ impl<E: Env> RequestContext<E> {
                 return Err(self.gateway().over_limit("byte-rate", Code::SlowDown, text));
             }
         }
-        Ok(Transfer {
-            permit: Arc::new(self.reserve(bytes).await?),
+        Ok(())
+    }
+
+    fn transfer(&self, memory: Memory<E>) -> Transfer<E> {
+        Transfer {
+            memory: Arc::new(memory),
             gateway: self.gateway().clone(),
+            party: self.caller.party(),
             paced: self.caller.rate_limit.bytes_per_s.map(|per_s| (self.caller.rate_owner(), per_s)),
-        })
+        }
     }
 }
 
 /// The transfer of an object's bytes, with its memory and its rate.
 pub(crate) struct Transfer<E: Env> {
-    pub(crate) permit: Arc<Permit>,
+    memory: Arc<Memory<E>>,
     gateway: Gateway<E>,
+    party: Party,
     paced: Option<(RateOwner, u64)>,
 }
 
 impl<E: Env> Transfer<E> {
+    /// The memory of the transfer, which stays in use as long as this value lives.
+    pub(crate) fn memory(&self) -> Arc<dyn Lender> {
+        self.memory.clone()
+    }
+
+    /// The memory for the put of a copy whose get this is.
+    pub(crate) fn memory_for_put(&self) -> Arc<dyn Lender> {
+        Arc::new(self.memory.for_put())
+    }
+
     /// Takes the bytes that may pass next from the front of `pending`, and waits until the rate allows them.
     pub(crate) async fn pass(&self, pending: &mut Bytes) -> Bytes {
-        let mut bytes = pending.len() as u64;
+        let (mut bytes, mut debt) = (pending.len() as u64, Duration::ZERO);
         if let Some((owner, per_s)) = &self.paced {
             bytes = bytes.min((*per_s).clamp(1, PACED_BYTES_MAX));
             let (clock, rates) = (self.gateway.env().clock(), &self.gateway.resources().rates);
-            let debt = rates.lock().entry(owner.clone()).or_default().1.spend(bytes, *per_s, clock.now());
+            debt = rates.lock().entry(owner.clone()).or_default().1.spend(bytes, *per_s, clock.now());
             clock.sleep(debt).await;
         }
-        self.permit.note_progress(bytes);
+        self.memory.note_progress(bytes);
+        self.gateway.cluster().local().load().add(&self.party, 0, bytes, debt);
         pending.split_to(usize::try_from(bytes).unwrap_or(pending.len()))
     }
 

@@ -1,8 +1,9 @@
 //! Puts and tags of objects.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use client::{Bucket, CreatedVersion, Precondition, PutOptions, Source};
+use client::{Bucket, CreatedVersion, Lender, Precondition, PutOptions, Source};
 use env::Env;
 use proto::limits::{
     OBJECT_BYTES_MAX, TAG_NAME_CHARS_MAX, TAG_VALUE_CHARS_MAX, TAGS_MAX, check_user_metadata,
@@ -98,6 +99,17 @@ pub(crate) struct Target<E: Env> {
     pub(crate) precondition: Precondition,
 }
 
+impl<E: Env> Target<E> {
+    /// The same destination for a put with this memory.
+    pub(crate) fn borrowing_from(&self, memory: Arc<dyn Lender>) -> Self {
+        Self {
+            bucket: self.bucket.borrowing_from(memory),
+            key: self.key.clone(),
+            precondition: self.precondition,
+        }
+    }
+}
+
 /// An object that was put.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PutResult {
@@ -140,7 +152,8 @@ impl<E: Env> RequestContext<E> {
         expected: ExpectedBody,
     ) -> Result<PutResult, Error> {
         let target = self.check_put(bucket, key, &attributes, &condition, expected.size).await?;
-        let transfer = self.begin_transfer(expected.size.or(expected.size_max).unwrap_or(u64::MAX)).await?;
+        let transfer = self.begin_put(expected.size.or(expected.size_max)).await?;
+        let target = target.borrowing_from(transfer.memory());
         match self.write_object(&target, transfer.of(source), attributes, expected).await {
             Err(error) if error.code == Code::PreconditionFailed => Err(conflict(&target, &condition).await),
             put => put,

@@ -1,9 +1,10 @@
 //! Multipart uploads.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use client::{Source, SourceError};
+use client::{Lender, Source, SourceError};
 use env::{Env, Rng};
 use proto::limits::{LIST_PAGE_MAX, PARTS_MAX};
 use proto::text::{from_hex, hex};
@@ -89,8 +90,9 @@ impl<E: Env> RequestContext<E> {
         expected: ExpectedBody,
     ) -> Result<PutResult, Error> {
         let created = self.check_part(upload_ref, number).await?;
-        let transfer = self.begin_transfer(expected.size.unwrap_or(u64::MAX)).await?;
-        self.write_part(upload_ref, (created, number), transfer.of(source), expected).await
+        let transfer = self.begin_put(expected.size).await?;
+        let memory = transfer.memory();
+        self.write_part(upload_ref, (created, number), transfer.of(source), memory, expected).await
     }
 
     /// The checks that need no byte of the part. Returns the S3 metadata of the upload, which never changes.
@@ -107,10 +109,11 @@ impl<E: Env> RequestContext<E> {
         upload_ref: UploadRef<'_>,
         (created, number): (S3Facts, u32),
         source: S,
+        memory: Arc<dyn Lender>,
         mut expected: ExpectedBody,
     ) -> Result<PutResult, Error> {
         let (key, upload) = upload_ref.parse()?;
-        let bucket = self.bucket(Right::Write, upload_ref.bucket, key.as_bytes())?;
+        let bucket = self.bucket(Right::Write, upload_ref.bucket, key.as_bytes())?.borrowing_from(memory);
         if created.checksum_kind() != ChecksumKind::Unspecified {
             expected.checksum.get_or_insert((created.checksum_kind(), ExpectedChecksum::Unknown));
         }
@@ -151,14 +154,15 @@ impl<E: Env> RequestContext<E> {
         from: (&str, GetRequest),
     ) -> Result<(PutResult, Option<String>), Error> {
         let (created, range) = (self.check_part(upload_ref, number).await?, from.1.range);
-        let reader = Box::pin(self.get_object(from.0, from.1)).await.map_err(of_source)?;
+        let reader = self.read_source(from.0, from.1).await.map_err(of_source)?;
         let (version, size) = (reader.head.version.clone(), reader.head.object.info.size);
         if matches!(range, Some(RangeSpec::From(_, Some(last))) if last >= size) {
             let text = format!("the range extends past the end of the source object, which has {size} bytes");
             return Err(Error::new(Code::InvalidRange, text));
         }
         let expected = ExpectedBody { size: Some(reader.length()), ..Default::default() };
-        let stored = self.write_part(upload_ref, (created, number), reader, expected).await?;
+        let memory = reader.memory_for_put();
+        let stored = self.write_part(upload_ref, (created, number), reader, memory, expected).await?;
         Ok((stored, version))
     }
 

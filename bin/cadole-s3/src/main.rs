@@ -140,7 +140,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
             never = sealing::follow(&config.sealing_key, &gateway) => match never {},
             never = gateway.report_key_uses() => match never {},
         }
-        gateway.report_last_key_uses().await;
+        tokio::join!(gateway.abort_broken_puts(), gateway.report_last_key_uses());
         host.stop().await;
         Ok(())
     })

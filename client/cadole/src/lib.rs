@@ -23,8 +23,8 @@
 //! - When a put returns, the object is durable. Its [`Receipt`] says how many disks and racks may fail at the
 //!   same time from now on. Before that, no part of the object is visible.
 //! - A get returns correct bytes or an error, never wrong bytes.
-//! - A put or get holds at most three stripes in memory (12 MiB with the profile `rs-4-2`), whatever the size
-//!   of the object. A put may have 5 TiB, and take a week.
+//! - A put or get holds at most three stripes in memory (18 MiB with the profile `rs-4-2`, and never more
+//!   than 128 MiB), whatever the size of the object. A put may have 5 TiB, and take a week.
 //! - Every operation may be dropped at any time. Its documentation says what may have happened by then.
 //! - [`Error::remedy`] says what the caller may do: repeat the operation, correct the request, or call an operator.
 //!

@@ -15,6 +15,7 @@ use super::plan::PlannedExtent;
 use super::stripe::{Blocks, PlaceQuality, Step, StripeRead};
 use crate::error::{GetError, Reasons};
 use crate::group::SlotPlace;
+use crate::link::Direction;
 use crate::session::Session;
 
 /// A part of a stripe to fetch.
@@ -49,10 +50,20 @@ enum Event {
 }
 
 impl<E: Env> Fetch<E> {
-    /// Fetches the part, verifies it, and decodes it if necessary. Ends within the timeout.
+    /// Fetches the part, verifies it, and decodes it if necessary. Ends within the timeout, unless it waits for a link that
+    /// moves other stripes.
     pub(crate) async fn run(self) -> Fetched {
+        let in_flight =
+            self.session.enter_link(Direction::Get, self.part.range.len(), self.timeout, || {}).await;
+        let fetched = self.read_stripe(in_flight.since.after(self.timeout)).await;
+        if fetched.result.is_ok() {
+            in_flight.arrive();
+        }
+        fetched
+    }
+
+    async fn read_stripe(&self, deadline: Monotonic) -> Fetched {
         let clock = self.session.env.clock();
-        let deadline = clock.now().after(self.timeout);
         let group = &self.extent.group;
         let slots = SlotMask::first(group.slots()).iter();
         let qualities: Vec<PlaceQuality> = slots.map(|slot| self.quality(slot)).collect();
@@ -156,6 +167,7 @@ impl<E: Env> Fetch<E> {
             blocks: blocks.end - blocks.first,
             digest: false,
             grant: extent.token.clone(),
+            tenant_tag: self.tag.0,
             ..Default::default()
         };
         let left = deadline.since(self.session.env.clock().now());
@@ -163,7 +175,9 @@ impl<E: Env> Fetch<E> {
             // The fetch ends at its deadline. A node that has no time to answer must not be blamed for that.
             return std::future::pending().await;
         }
-        let reply = self.session.leader.caller().call(target, request.into_call(), Vec::new(), left).await?;
+        let bytes = blocks.bytes(self.part.shard_bytes).len();
+        let trip = self.session.lanes.choose(self.session.party.as_ref(), &target.address, bytes);
+        let reply = trip.caller.call(target, request.into_call(), Vec::new(), left).await?;
         let (head, payload) = reply.of::<wire::ReadShard>()?;
         Ok((check(&head, payload, blocks, self.part.shard_bytes, self.tag)?, head.block_crc32c))
     }

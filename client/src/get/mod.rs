@@ -25,14 +25,13 @@ use tracing::Instrument;
 
 use crate::error::{Error, GetError};
 use crate::exact::{self, Selection};
+use crate::memory::{Lender, STRIPES_MAX, Window};
 use crate::object::{ObjectInfo, S3Object, Tolerance};
 use crate::options::GetOptions;
 use crate::session::Session;
 use fetch::{Fetch, Fetched, Verified};
-use plan::{EXTENTS_ASKED, Piece, Plan};
+use plan::{EXTENTS_ASKED, Footprint, Piece, Plan};
 
-/// Stripes in memory: the one that the reader receives, and those that are being fetched.
-const AHEAD_STRIPES: usize = 3;
 /// A range of at most this length in one stripe is fetched without a task, since nothing can be read ahead.
 const DIRECT_BYTES_MAX: u64 = 128 << 10;
 /// How many times a stream asks again for the places of its object after a failed stripe, without a pause.
@@ -59,6 +58,7 @@ pub struct ObjectStream<E: Env> {
     /// Offset in the object up to which the bytes have been requested.
     fetched_to: u64,
     under_way: VecDeque<UnderWay<E>>,
+    window: Window,
     /// Pieces that have arrived, but were not yet returned.
     ready: VecDeque<Bytes>,
     /// Offset in the object up to which the bytes have been returned or are in `ready`.
@@ -81,6 +81,7 @@ pub struct ObjectStream<E: Env> {
 struct UnderWay<E: Env> {
     start: u64,
     length: u64,
+    memory: Footprint,
     source: Source<E>,
 }
 
@@ -178,6 +179,12 @@ impl<E: Env> ObjectStream<E> {
         self
     }
 
+    /// Takes the memory for the stripes from `lender`. This method must be called before the first piece is read.
+    #[doc(hidden)]
+    pub fn borrow_from(&mut self, lender: Arc<dyn Lender>) {
+        self.window = Window::new(Some(lender));
+    }
+
     fn planned(
         session: Arc<Session<E>>,
         tag: TenantTag,
@@ -197,7 +204,8 @@ impl<E: Env> ObjectStream<E> {
             arrived_to: range.start,
             plan,
             range,
-            under_way: VecDeque::with_capacity(AHEAD_STRIPES),
+            under_way: VecDeque::with_capacity(STRIPES_MAX),
+            window: Window::default(),
             ready: VecDeque::new(),
             crc32c: Crc32c::new(),
             is_pinned: false,
@@ -273,7 +281,7 @@ impl<E: Env> ObjectStream<E> {
             if let Some(piece) = self.take_ready()? {
                 return Ok(Some(piece));
             }
-            self.start_fetching();
+            self.start_fetching().await?;
             if self.under_way.is_empty() && self.fetched_to < self.range.end {
                 self.read_on().await?;
                 continue;
@@ -354,6 +362,9 @@ impl<E: Env> ObjectStream<E> {
             return Err(GetError::Damaged(format!("{length} bytes came for {}", part.length)));
         }
         self.arrived_to = part.start + part.length;
+        if self.arrived_to >= self.range.end {
+            self.window.keep_only(part.memory.arrived_bytes);
+        }
         for (piece, block_checksums) in pieces {
             self.crc32c.update_verified(&piece, &block_checksums);
             self.ready.push_back(piece);
@@ -374,10 +385,21 @@ impl<E: Env> ObjectStream<E> {
         Ok(self.ready.pop_front())
     }
 
-    /// Starts reads until `AHEAD_STRIPES` parts are in memory or on their way.
-    fn start_fetching(&mut self) {
-        while self.under_way.len() < AHEAD_STRIPES {
-            let Some((piece, length)) = self.plan.next(self.fetched_to..self.range.end) else { return };
+    /// Starts reads until the window is full. The reader has taken all parts that have arrived.
+    async fn start_fetching(&mut self) -> Result<(), Error> {
+        while self.under_way.len() < STRIPES_MAX {
+            let Some((piece, length)) = self.plan.next(self.fetched_to..self.range.end) else { break };
+            let memory = piece.footprint();
+            if self.under_way.is_empty() {
+                let is_last = self.fetched_to + length == self.range.end;
+                self.window
+                    .reserve(memory.fetched_bytes, if is_last { memory.fetched_bytes } else { u64::MAX })
+                    .await?;
+            }
+            let held: u64 = self.under_way.iter().map(|part| part.memory.fetched_bytes).sum();
+            if !self.window.covers(held + memory.fetched_bytes) && !self.under_way.is_empty() {
+                break;
+            }
             let source = match piece {
                 Piece::Inline(bytes) => Source::Here(bytes),
                 Piece::Stripe(extent, part) => {
@@ -391,9 +413,10 @@ impl<E: Env> ObjectStream<E> {
                     }
                 }
             };
-            self.under_way.push_back(UnderWay { start: self.fetched_to, length, source });
+            self.under_way.push_back(UnderWay { start: self.fetched_to, length, memory, source });
             self.fetched_to += length;
         }
+        Ok(())
     }
 
     /// Asks for the places of the next bytes of an object that has many extents.

@@ -49,6 +49,35 @@ pub(crate) enum Piece {
     Stripe(Arc<PlannedExtent>, StripePart),
 }
 
+/// The most memory that a piece takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Footprint {
+    /// While it is fetched. If a shard is slow or lost, the same blocks are read from up to all other shards.
+    pub(crate) fetched_bytes: u64,
+    /// Once it has arrived.
+    pub(crate) arrived_bytes: u64,
+}
+
+impl Piece {
+    pub(crate) fn footprint(&self) -> Footprint {
+        let (extent, part) = match self {
+            Self::Inline(bytes) => {
+                return Footprint { fetched_bytes: bytes.len() as u64, arrived_bytes: bytes.len() as u64 };
+            }
+            Self::Stripe(extent, part) => (extent, part),
+        };
+        let shards = part.shard_parts().count();
+        let of_each = match part.shard_parts().next() {
+            Some(only) if shards == 1 => only.fetched.len(),
+            _ => part.shard_bytes,
+        };
+        Footprint {
+            fetched_bytes: (extent.group.slots() * of_each) as u64,
+            arrived_bytes: (shards * of_each) as u64,
+        }
+    }
+}
+
 impl Plan {
     /// Parses the reply of the metadata service to a request for at most `extents_max` extents, or for all with 0.
     ///

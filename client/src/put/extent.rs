@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::future::Future;
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -9,12 +10,14 @@ use bytes::Bytes;
 use codec::SlotMask;
 use env::rpc::CallError;
 use env::{AlignedBuf, Clock, Env, NetError};
+use futures_util::future::{Fuse, FusedFuture, FutureExt};
 use futures_util::stream::{FusedStream, FuturesUnordered, Stream, StreamExt};
 use proto::{
     Epoch, ErrorCode, ExtentId, Failure, GroupId, ShardName, SlotIndex, StripeIndex, TenantTag, wire,
 };
 
 use super::back_references::BackReferences;
+use super::backlog::Backlog;
 use super::choice::Choice;
 use super::detour::Detour;
 use super::parts::Due;
@@ -23,11 +26,10 @@ use super::shard::{SMALL_SHARD_BYTES, ShardDone, ShardWrite, Unsent};
 use crate::error::{PutError, Reasons};
 use crate::group::Group;
 use crate::leases::WriteLease;
+use crate::link::{Direction, InFlight};
 use crate::session::Session;
 use crate::source::Idle;
 
-/// Stripes in memory: being read, on their way, or waiting for another group.
-pub(super) const WINDOW_STRIPES: usize = 3;
 /// How many times an extent adapts to a new epoch of its group.
 const REFRESHES_MAX: u32 = 4;
 
@@ -90,7 +92,7 @@ pub(super) struct ExtentWriter<'a, E: Env> {
     progress: Progress,
     back_references: BackReferences,
     /// The bytes of the stripes that `progress` has in its window.
-    window: VecDeque<Bytes>,
+    window: VecDeque<(Bytes, InFlight<E::Clock>)>,
     length: u64,
     refreshes: u32,
     reasons: Vec<String>,
@@ -99,8 +101,10 @@ pub(super) struct ExtentWriter<'a, E: Env> {
     is_due: bool,
 }
 
-enum Event {
+enum Event<C: Clock> {
     Stripe(Option<Result<Bytes, PutError>>),
+    /// The link has room for the first stripe of the backlog.
+    Room(InFlight<C>),
     Shard(ShardDone),
     Timer,
     Detour(WriteLease),
@@ -127,7 +131,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
             progress: Progress::new(group.geometry().shards_needed(), group.slots(), missing),
             group,
             back_references,
-            window: VecDeque::with_capacity(WINDOW_STRIPES),
+            window: VecDeque::new(),
             length: 0,
             refreshes: 0,
             reasons: Vec::new(),
@@ -141,7 +145,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
     pub(super) async fn run<S>(
         mut self,
         stripes: &mut S,
-        backlog: &mut VecDeque<Bytes>,
+        backlog: &mut Backlog,
         detour: Detour<'_, E>,
     ) -> Result<Written, PutError>
     where
@@ -155,18 +159,20 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         let idle = self.limits.idle.clone();
         let write = |shard: ShardWrite| shard.run(session, idle.limit);
         let mut writes = FuturesUnordered::new();
+        let enter_link =
+            |bytes| session.enter_link(Direction::Put, bytes, idle.limit, || idle.note_progress());
+        let mut room = pin!(Fuse::terminated());
         loop {
             self.pop_done();
             let is_full = u64::from(self.progress.begun()) >= stripes_max;
-            let has_room = self.window.len() < WINDOW_STRIPES && !is_full;
-            if has_room && let Some(bytes) = backlog.pop_front() {
-                self.begin(bytes)?.into_iter().for_each(|shard| writes.push(write(shard)));
-                continue;
+            let has_room = backlog.has_room(self.window.len()) && !is_full;
+            if let Some(next) = backlog.stripes.front().filter(|_| has_room && room.is_terminated()) {
+                room.set(enter_link(next.len()).fuse());
             }
             let now = clock.now();
             self.is_due |= self.limits.due.has_come(now);
-            let read = has_room && !self.is_due && !stripes.is_terminated();
-            let timer = if !self.window.is_empty() {
+            let read = has_room && backlog.is_empty() && !self.is_due && !stripes.is_terminated();
+            let timer = if !self.window.is_empty() || !room.is_terminated() {
                 self.progress.laggards_due(self.limits.timeout)
             } else if read {
                 self.limits.due.patience(now).map(|patience| now.after(patience))
@@ -177,11 +183,16 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
                 return self.finish(end);
             };
             let lease = detour.find(&self.group, self.progress.awaited().filter(|_| self.limits.may_restart));
-            let event = next_event(clock, stripes, read, &mut writes, timer, lease);
+            let event = next_event(clock, (stripes, read), room.as_mut(), &mut writes, timer, lease);
             let broken = match idle.wait(clock, event).await? {
-                Event::Stripe(None) => false,
-                Event::Stripe(Some(bytes)) => {
-                    self.begin(bytes?)?.into_iter().for_each(|shard| writes.push(write(shard)));
+                Event::Stripe(stripe) => {
+                    backlog.stripes.extend(stripe.transpose()?);
+                    false
+                }
+                Event::Room(in_flight) => {
+                    if let Some(bytes) = backlog.stripes.pop_front() {
+                        self.begin(bytes, in_flight)?.into_iter().for_each(|shard| writes.push(write(shard)));
+                    }
                     false
                 }
                 Event::Shard(done) => match self.settle(done).await {
@@ -211,20 +222,20 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
     }
 
     /// Returns the stripes in memory to the backlog.
-    fn give_back(&mut self, backlog: &mut VecDeque<Bytes>) {
-        while let Some(bytes) = self.window.pop_back() {
-            backlog.push_front(bytes);
+    fn give_back(&mut self, backlog: &mut Backlog) {
+        while let Some((bytes, _)) = self.window.pop_back() {
+            backlog.stripes.push_front(bytes);
         }
     }
 
     /// Encodes a stripe, and returns the shards to send.
-    fn begin(&mut self, bytes: Bytes) -> Result<Vec<ShardWrite>, PutError> {
+    fn begin(&mut self, bytes: Bytes, in_flight: InFlight<E::Clock>) -> Result<Vec<ShardWrite>, PutError> {
         let encoded = self.group.codec.encode_with_digests(bytes.clone(), AlignedBuf::uncleared);
         let (encoded, mut checksums, digests) = encoded.map_err(|error| {
             PutError::Invalid(proto::InvalidInput::new(format!("a stripe cannot be encoded: {error}")))
         })?;
         let hint = self.back_references.of_stripe(bytes.len(), &digests);
-        self.window.push_back(bytes);
+        self.window.push_back((bytes, in_flight));
         let (stripe, slots) = self.progress.begin(self.session.env.clock().now());
         let mut shards = encoded.into_shards();
         let taken = slots.iter().map(|slot| {
@@ -258,8 +269,11 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
 
     /// Releases the stripes that every slot has stored.
     fn pop_done(&mut self) {
-        while self.progress.pop() {
-            self.length += self.window.pop_front().map_or(0, |bytes| bytes.len() as u64);
+        while self.progress.pop()
+            && let Some((bytes, in_flight)) = self.window.pop_front()
+        {
+            self.length += bytes.len() as u64;
+            in_flight.arrive();
         }
     }
 
@@ -396,19 +410,21 @@ enum ShardOutcome {
 /// Waits for the next event.
 async fn next_event<C, S, F>(
     clock: &C,
-    stripes: &mut S,
-    read: bool,
+    (stripes, read): (&mut S, bool),
+    room: impl FusedFuture<Output = InFlight<C>>,
     writes: &mut FuturesUnordered<F>,
     timer: Option<env::Monotonic>,
     detour: impl Future<Output = WriteLease>,
-) -> Event
+) -> Event<C>
 where
     C: Clock,
     S: Stream<Item = Result<Bytes, PutError>> + Unpin,
     F: Future<Output = ShardDone>,
 {
+    let awaits_room = !room.is_terminated();
     tokio::select! {
         biased;
+        in_flight = room, if awaits_room => Event::Room(in_flight),
         Some(done) = writes.next(), if !writes.is_empty() => Event::Shard(done),
         stripe = stripes.next(), if read => Event::Stripe(stripe),
         () = clock.sleep_until(timer.unwrap_or_default()), if timer.is_some() => Event::Timer,

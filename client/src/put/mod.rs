@@ -8,6 +8,7 @@
 //! A slow put commits [`Parts`] on its way.
 
 mod back_references;
+mod backlog;
 mod choice;
 mod detour;
 mod extent;
@@ -34,15 +35,18 @@ use proto::{
     TenantTag, Timestamp, Version, wire,
 };
 
+use crate::bucket::Bucket;
 use crate::copying::{Purpose, Stored};
 use crate::error::{Error, PutError, SourceError};
 use crate::group::Group;
 use crate::leases::WriteLease;
+use crate::memory::{Lender, Window};
 use crate::object::Receipt;
 use crate::options::PutOptions;
 use crate::session::Session;
 use crate::source::{Feed, Idle, Source};
 use back_references::{BackReferences, ObjectFacts};
+use backlog::Backlog;
 use choice::{BadPlaces, Choice, choose};
 use detour::Detour;
 use extent::{End, ExtentWriter, Limits, Written, slots_missing};
@@ -72,6 +76,7 @@ pub(crate) struct Put<'a, E: Env> {
     session: &'a Arc<Session<E>>,
     tenant: &'a TenantName,
     bucket: &'a BucketName,
+    lender: Option<Arc<dyn Lender>>,
     key: &'a ObjectKey,
     options: PutOptions,
     part: Option<(CommandId, u32)>,
@@ -111,25 +116,20 @@ struct Body {
 /// The stripes of a source.
 struct Stripes<'a, S> {
     stream: S,
-    /// Stripes that were read, but not written.
-    backlog: VecDeque<Bytes>,
+    backlog: Backlog,
     /// The checksum of all stripes that were read.
     crc32c: &'a AtomicU32,
 }
 
 impl<'a, E: Env> Put<'a, E> {
-    pub(crate) fn new(
-        session: &'a Arc<Session<E>>,
-        tenant: &'a TenantName,
-        bucket: &'a BucketName,
-        key: &'a ObjectKey,
-        options: PutOptions,
-    ) -> Self {
+    pub(crate) fn new(bucket: &'a Bucket<E>, key: &'a ObjectKey, options: PutOptions) -> Self {
+        let session = bucket.session();
         let idle = Idle::new(session.limit(options.timeout));
         Self {
             session,
-            tenant,
-            bucket,
+            tenant: bucket.tenant(),
+            bucket: bucket.name(),
+            lender: bucket.lender.clone(),
             key,
             options,
             part: None,
@@ -190,6 +190,7 @@ impl<'a, E: Env> Put<'a, E> {
         parts: Option<&mut Parts<'_, E>>,
     ) -> Result<Body, PutError> {
         let mut feed = Feed::new(source, self.idle.clone());
+        let mut window = Window::new(self.lender.clone());
         let mut early = None;
         if let Some(bytes) = self.options.size_hint.filter(|bytes| *bytes > INLINE_BYTES_MAX as u64) {
             let mut first_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
@@ -198,6 +199,9 @@ impl<'a, E: Env> Put<'a, E> {
                 // once that there is no place for it.
                 let lease = self.open(Size::Known(bytes), &[]).await?;
                 first_bytes = first_bytes.min(lease.stripe_bytes_max());
+                if let Some(group) = lease.groups.first() {
+                    backlog::reserve(&mut window, group.geometry(), Some(bytes)).await?;
+                }
                 early = Some(lease);
             }
             feed.begin_with(first_bytes, bytes);
@@ -224,6 +228,8 @@ impl<'a, E: Env> Put<'a, E> {
         let geometry = lease.offered(is_small).first().ok_or_else(no_group)?.geometry();
         // A small object has been read to its end.
         let object_bytes = if is_small { Some(feed.totals().0) } else { self.options.size_hint };
+        let known_bytes = if is_short { Some(feed.totals().0) } else { object_bytes };
+        let backlog = Backlog::new(window, geometry, known_bytes).await?;
         let Self { tenant, bucket, key, part, .. } = *self;
         let encryption = self.encryption.clone();
         let tenant_created_ms = lease.tenant_created_ms;
@@ -240,7 +246,7 @@ impl<'a, E: Env> Put<'a, E> {
                 Some((stripe, feed))
             });
             let stream = pin!(stream.fuse());
-            let stripes = Stripes { stream, backlog: VecDeque::new(), crc32c };
+            let stripes = Stripes { stream, backlog, crc32c };
             self.write(lease, is_small, facts, stripes, &mut body, parts.filter(|_| !is_small)).await?;
         }
         (body.size, body.crc32c) = feed.totals();
@@ -408,7 +414,7 @@ impl<'a, E: Env> Put<'a, E> {
     {
         if stripes.backlog.is_empty() {
             let next = self.moving(async { stripes.stream.next().await.transpose() }).await?;
-            stripes.backlog.extend(next);
+            stripes.backlog.stripes.extend(next);
         }
         Ok(!stripes.backlog.is_empty())
     }

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use codec::join_checksums;
-use env::{Clock, Env, Monotonic, Spawn};
-use proto::limits::{GRANT_MS, PARTS_MAX, UPLOAD_MS};
+use env::{Clock, Env, Monotonic, Spawn, Task};
+use proto::limits::{GRANT_MS, PARTS_MAX, SILENT_PUT_MS, UPLOAD_MS};
 use proto::prost::Message;
 use proto::{CommandId, ErrorCode, ExtentId, Level, Timestamp, Version, wire};
 
@@ -32,9 +32,12 @@ pub(crate) const PART_TIME: Duration = Duration::from_mins(2);
 const FIRST_STALL: Duration = Duration::from_secs(1);
 /// The end of the first part if an upload might be refused where a single commit would not.
 const LAST_MOMENT: Duration = Duration::from_mins(45);
-/// The time for an abort. If it fails, the cluster aborts the upload after a week.
+/// The time for an abort. If it fails, the leader aborts the upload when it has been silent for hours.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time between two signs of life. A source may be so slow that it gives no stripe for hours.
+const SIGN_OF_LIFE_EVERY: Duration = Duration::from_mins(30);
 
+const _: () = assert!(4 * SIGN_OF_LIFE_EVERY.as_millis() < SILENT_PUT_MS as u128);
 const _: () = assert!(LAST_MOMENT.as_millis() < GRANT_MS as u128);
 const _: () = assert!(PART_TIME.as_millis() * PARTS_MAX as u128 > UPLOAD_MS as u128);
 
@@ -93,14 +96,44 @@ impl Span {
     }
 }
 
-/// Aborts an upload when it is dropped.
-struct Abort<E: Env> {
+/// Owns the upload of a slow put: it keeps the upload alive, and aborts it when it is dropped.
+struct Owner<E: Env> {
     session: Arc<Session<E>>,
+    /// `None` once the upload is completed.
     call: Option<wire::AbortUpload>,
+    signs_of_life: <E::Spawn as Spawn>::Task,
 }
 
-impl<E: Env> Drop for Abort<E> {
+impl<E: Env> Owner<E> {
+    fn new(session: &Arc<Session<E>>, create: &wire::CreateUpload) -> Self {
+        let wire::CreateUpload { tenant, bucket, key, command_id: upload, .. } = create.clone();
+        let abort = wire::AbortUpload { tenant, bucket, key, upload, ..Default::default() };
+        let wire::AbortUpload { tenant, bucket, key, upload, .. } = abort.clone();
+        let sign = wire::ListParts {
+            tenant,
+            bucket,
+            key,
+            upload,
+            after: PARTS_MAX,
+            limit: 1,
+            is_sign_of_life: true,
+        };
+        let sender = session.clone();
+        let signs_of_life = session.env.spawn().spawn("sign of life", async move {
+            loop {
+                sender.env.clock().sleep(SIGN_OF_LIFE_EVERY).await;
+                if let Err(error) = sender.ask(sign.clone()).await {
+                    tracing::debug!(%error, "the upload of a put has missed a sign of life");
+                }
+            }
+        });
+        Self { session: session.clone(), call: Some(abort), signs_of_life }
+    }
+}
+
+impl<E: Env> Drop for Owner<E> {
     fn drop(&mut self) {
+        self.signs_of_life.abort();
         let Some(call) = self.call.take() else { return };
         let session = self.session.clone();
         let under_way = session.aborts.subscribe();
@@ -120,7 +153,7 @@ pub(crate) struct Parts<'a, E: Env> {
     known: Option<&'a wire::S3Facts>,
     upload: Option<CommandId>,
     /// `None` for a resumable upload, which outlasts its put.
-    abort: Option<Box<Abort<E>>>,
+    owner: Option<Box<Owner<E>>>,
     named: Vec<wire::NamedPart>,
     /// The bytes that earlier puts have given to a resumable upload.
     resumed: Option<Span>,
@@ -138,7 +171,7 @@ impl<'a, E: Env> Parts<'a, E> {
         Self {
             known,
             upload: None,
-            abort: None,
+            owner: None,
             named: Vec::new(),
             resumed: None,
             committed: Span::default(),
@@ -236,10 +269,8 @@ impl<'a, E: Env> Parts<'a, E> {
             s3: self.known.cloned(),
             is_hidden: true,
         };
-        let wire::CreateUpload { tenant, bucket, key, command_id: upload, .. } = create.clone();
         // The upload may exist even if no answer comes.
-        let call = Some(wire::AbortUpload { tenant, bucket, key, upload, ..Default::default() });
-        self.abort = Some(Box::new(Abort { session: put.session.clone(), call }));
+        self.owner = Some(Box::new(Owner::new(put.session, &create)));
         put.session.ask_within(create, put.idle.limit).await?;
         self.upload = Some(id);
         Ok(())
@@ -292,7 +323,7 @@ impl<'a, E: Env> Parts<'a, E> {
         };
         let reply = put.session.ask_within(call, put.idle.limit).await.map_err(commit_error)?;
         let made = reply.object.ok_or_else(|| Error::odd_reply("complete-upload"))?;
-        self.abort.iter_mut().for_each(|abort| abort.call = None);
+        self.owner.iter_mut().for_each(|owner| owner.call = None);
         let whole = self.resumed.unwrap_or_default().followed_by(total);
         let mut receipt = Receipt {
             version: Version(made.version),

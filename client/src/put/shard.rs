@@ -20,43 +20,46 @@ pub(super) const SMALL_SHARD_BYTES: usize = 64 << 10;
 /// The most small shards that wait for one write.
 const ROUND_SHARDS_MAX: usize = 15;
 
-/// One attempt to write a shard, with its time limit.
-type Attempt = (Target, wire::WriteShard, Bytes, Duration);
+/// One attempt to write a shard, with its connection and its time limit.
+type Attempt<E> = (Caller<E>, Target, wire::WriteShard, Bytes, Duration);
 type Sent = Result<(), CallError>;
 /// An attempt in a round. It gets its result at once, because another write of the round may wait for seconds.
-type Joined = (Attempt, oneshot::Sender<Sent>);
+type Joined<E> = (Attempt<E>, oneshot::Sender<Sent>);
 
 /// The rounds of each disk. The small shards of concurrent puts arrive together, so they share a write to the socket, a write to
 /// the disk and a flush. Their puts then go on together, and their commits share an append.
-#[derive(Default)]
-pub(crate) struct ShardRounds(Lock<BTreeMap<u32, Rounds<Joined, ()>>>);
+pub(crate) struct ShardRounds<E: Env>(Lock<BTreeMap<u32, Rounds<Joined<E>, ()>>>);
 
-impl ShardRounds {
-    async fn send<E: Env>(&self, caller: &Caller<E>, attempt: Attempt) -> Sent {
+impl<E: Env> Default for ShardRounds<E> {
+    fn default() -> Self {
+        Self(Lock::default())
+    }
+}
+
+impl<E: Env> ShardRounds<E> {
+    async fn send(&self, env: &E, attempt: Attempt<E>) -> Sent {
         let rounds = self
             .0
             .lock()
-            .entry(attempt.1.disk)
+            .entry(attempt.2.disk)
             .or_insert_with(|| Rounds::new("write", ROUND_SHARDS_MAX))
             .clone();
-        let round = |caller: Caller<E>, attempts: Vec<Joined>| async move {
-            let caller = &caller;
+        let round = |(), attempts: Vec<Joined<E>>| async move {
             // The put may be gone.
-            let write =
-                |(attempt, result): Joined| async move { drop(result.send(send(caller, attempt).await)) };
+            let write = |(attempt, result): Joined<E>| async move { drop(result.send(send(attempt).await)) };
             join_all(attempts.into_iter().map(write)).await
         };
         let (sender, mut result) = oneshot::channel();
         let sent = tokio::select! {
             biased;
             sent = &mut result => sent,
-            _ = rounds.join(caller.env(), (attempt, sender), caller, round) => result.await,
+            _ = rounds.join(env, (attempt, sender), &(), round) => result.await,
         };
         sent.unwrap_or_else(|_| Err(Failure::new(ErrorCode::Unavailable, "the host is stopping").into()))
     }
 }
 
-async fn send<E: Env>(caller: &Caller<E>, (target, call, payload, timeout): Attempt) -> Sent {
+async fn send<E: Env>((caller, target, call, payload, timeout): Attempt<E>) -> Sent {
     caller
         .call(&target, call.into_call(), vec![payload], timeout)
         .await
@@ -104,13 +107,14 @@ impl ShardWrite {
         let mut tries = 0;
         let error = loop {
             let left = deadline.since(clock.now());
-            let (caller, attempt) =
-                (session.leader.caller(), (target.clone(), call.clone(), payload.clone(), left));
+            let trip = session.lanes.choose(session.party.as_ref(), &target.address, payload.len());
+            let attempt = (trip.caller.clone(), target.clone(), call.clone(), payload.clone(), left);
             let sent = if is_small {
-                session.shard_rounds.send(caller, attempt).await
+                session.shard_rounds.send(&session.env, attempt).await
             } else {
-                send(caller, attempt).await
+                send(attempt).await
             };
+            drop(trip);
             let Err(error) = sent else {
                 return ShardDone { stripe, slot, epoch, result: Ok(()) };
             };

@@ -135,6 +135,8 @@ impl Server {
         let table = Table::new(self.limits.connections_max);
         // Each connection has a receiver, so the sender also learns when the last connection has ended.
         let (stopping, _) = watch::channel(());
+        // Dropping this sender breaks off the connections that are left.
+        let (serving, _) = watch::channel(());
         let mut stop = std::pin::pin!(stop);
         loop {
             let accepted = async {
@@ -157,9 +159,14 @@ impl Server {
             };
             let connection = Connection::new(place, peer, self.limits.clone(), stopping.subscribe());
             let served = connection.serve(stream, self.certificate.clone(), service.clone());
+            let mut broken_off = serving.subscribe();
             tokio::spawn(async move {
-                if let Err(error) = served.await {
-                    debug!(%error, "a connection has ended");
+                tokio::select! {
+                    biased;
+                    _ = broken_off.changed() => {}
+                    ended = served => if let Err(error) = ended {
+                        debug!(%error, "a connection has ended");
+                    },
                 }
             });
         }
@@ -168,6 +175,7 @@ impl Server {
         if timeout(grace, stopping.closed()).await.is_err() {
             info!("some requests did not end in time, and are broken off");
         }
+        drop(serving);
         if let Some(renewals) = renewals {
             renewals.abort();
         }

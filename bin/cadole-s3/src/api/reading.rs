@@ -91,7 +91,7 @@ macro_rules! describe {
 pub(super) async fn get_object(call: &Call, input: dto::GetObjectInput) -> ApiResult<dto::GetObjectOutput> {
     let read = read!(call, input: GetObjectInput)?;
     let reader = call.context.get_object(&read.bucket, read.request.clone()).await?;
-    call.exchange.admit(reader.permit());
+    call.exchange.admit(reader.memory());
     let expiration = read.expiration(call, &reader.head).await;
     let mut response = describe!(GetObjectOutput, call, read, reader.head, reader.range, expiration);
     response.output.body = Some(body(reader, call.record.clone()));
