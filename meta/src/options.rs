@@ -195,7 +195,7 @@ impl Options {
             site: None,
             rack: None,
             page_bytes: crate::state::cluster::maps::PAGE_BYTES,
-            proposals_in_flight_max: 1024,
+            proposals_in_flight_max: 1536,
             knows: Level::NEWEST,
         }
     }

@@ -1,5 +1,6 @@
 //! Failure detection: the leader's view of nodes and disks, from their heartbeats.
 
+pub(crate) mod busiest;
 pub mod duplicate_nodes;
 pub(crate) mod flapping;
 pub(crate) mod history;

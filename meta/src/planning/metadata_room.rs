@@ -11,7 +11,7 @@ use proto::{ByteSize, ErrorCode, Failure, wire};
 
 use super::demand::Demand;
 use crate::raft::peers::volumes::space_of_stores;
-use crate::state::tenants::shares::Shares;
+use crate::state::tenants::shares::{Share, Shares};
 
 /// Two compactions of the state fit in here.
 const RESERVE_BYTES_MAX: u64 = 2 << 30;
@@ -71,9 +71,9 @@ impl MetadataRoom {
 
     /// The bytes of a tenant's rows, and their limit.
     pub fn share(&self, tenant: &str) -> wire::MetadataShare {
-        let bytes = self.shares.tenants.get(tenant).copied().unwrap_or(0);
+        let Share { bytes, charges } = self.shares.tenants.get(tenant).copied().unwrap_or_default();
         let limit = |volume| u64::try_from((i128::from(bytes) + spare_bytes(volume)) / 2).unwrap_or(0);
-        wire::MetadataShare { bytes, bytes_max: self.volume.map(limit) }
+        wire::MetadataShare { bytes, bytes_max: self.volume.map(limit), charges: Some(charges) }
     }
 
     /// Whether operators are warned. That happens before any tenant is refused, and while a snapshot from the leader still fits.
@@ -87,13 +87,14 @@ impl MetadataRoom {
     pub fn shortage(&self) -> Option<wire::MetadataShortage> {
         let volume = self.volume.filter(|_| self.is_short())?;
         let tenants = &self.shares.tenants;
-        let largest = tenants.iter().max_by_key(|(_, bytes)| **bytes);
+        let largest = tenants.iter().max_by_key(|(_, share)| share.bytes);
         Some(wire::MetadataShortage {
             available_bytes: volume.available_bytes,
             reserve_bytes: reserve_bytes(volume),
             row_bytes: self.shares.total,
             largest_tenant: largest.map(|(name, _)| name.clone()).unwrap_or_default(),
-            largest_tenant_bytes: largest.map_or(0, |(_, bytes)| *bytes),
+            largest_tenant_bytes: largest.map_or(0, |(_, share)| share.bytes),
+            largest_tenant_charges: largest.map(|(_, share)| share.charges),
             tenants_refused: tenants.keys().filter(|tenant| self.check_rows(tenant).is_err()).count() as u64,
         })
     }
@@ -113,9 +114,15 @@ impl MetadataRoom {
                             of versions still work: an operator has to free or add space there";
             return Err(Failure::new(ErrorCode::ClusterFull, sentence));
         }
+        let advice = if share.charges.is_some_and(|charges| charges.reply_bytes > share.bytes / 2) {
+            "most of that is the stored replies of its requests, which go after an hour, so send fewer requests that change \
+             something"
+        } else {
+            "delete versions and have an operator purge them"
+        };
         let sentence = format!(
             "the volumes of the metadata servers have no room for more metadata of tenant {tenant}, which takes {} there: \
-             delete versions and have an operator purge them, or ask for larger volumes",
+             {advice}, or ask for larger volumes",
             ByteSize(share.bytes)
         );
         Err(Failure::new(ErrorCode::QuotaExceeded, sentence))
@@ -171,7 +178,9 @@ mod tests {
         let mut room = MetadataRoom::default().on(Some(Space { capacity_bytes: 16_000, available_bytes }));
         room.set_shares(Shares {
             total: 3_200,
-            tenants: [("large".into(), 3_000), ("small".into(), 100)].into(),
+            tenants: [("large", 3_000), ("small", 100)]
+                .map(|(name, bytes)| (name.into(), Share { bytes, ..Share::default() }))
+                .into(),
         });
         room
     }

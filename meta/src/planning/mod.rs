@@ -6,6 +6,7 @@ pub mod metadata_room;
 pub(crate) mod obstacles;
 pub mod pace;
 pub mod plan;
+pub mod purge_turns;
 pub mod room;
 pub mod scrub;
 pub mod voters;

@@ -169,7 +169,7 @@ impl<K: Snapshots> Replica<K> {
     /// Only one task may apply entries or replace the store.
     pub(crate) fn apply(&self, entries: Vec<Entry>) -> io::Result<Vec<Applied>> {
         let tried = self.tried.lock().take().filter(|(tried, _)| *tried == entries);
-        let Trial { live: mut next, outcomes, batch } = match tried {
+        let Trial { live: mut next, outcomes, batch, .. } = match tried {
             Some((_, trial)) => trial,
             None => {
                 let live = self.live().clone();

@@ -14,6 +14,7 @@ use proto::{Failure, Identity, Level, MetaId, Statement, wire};
 use tracing::warn;
 
 use super::service::{ServerState, failed};
+use crate::planning::purge_turns::PurgeTurns;
 use crate::state::MetaState;
 use crate::state::protect::purge::NextPurge;
 
@@ -112,14 +113,22 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// The command that purges deleted versions, if their grace is over or space is short.
-    pub(super) async fn next_purge(&self, term: u64) -> Result<Option<wire::Purge>, Failure> {
-        let (replica, wall) = (self.raft.replica(), self.raft.wall());
-        let oldest = match replica
-            .read(|state, kv| state.next_purge(kv, wall))
-            .map_err(|error| failed(error.into()))?
-        {
+    pub(super) async fn next_purge(
+        &self,
+        term: u64,
+        turns: &mut PurgeTurns,
+    ) -> Result<Option<wire::Purge>, Failure> {
+        let (replica, wall, now) = (self.raft.replica(), self.raft.wall(), self.env.clock().now());
+        let next = replica.read(|state, kv| {
+            if state.purges_in_turns() {
+                return Ok(turns.next(state, wall, now));
+            }
+            state.next_purge(kv, wall).map(|next| (next, Vec::new()))
+        });
+        let (next, tenants) = next.map_err(|error| failed(error.into()))?;
+        let oldest = match next {
             NextPurge::None => return Ok(None),
-            NextPurge::Due => return Ok(Some(wire::Purge::default())),
+            NextPurge::Due => return Ok(Some(wire::Purge { full: Vec::new(), tenants })),
             NextPurge::IfFull(oldest_ms) => Some(oldest_ms),
         };
         let nodes = replica.read_memory(|state| self.full_nodes(state, term));
@@ -131,7 +140,9 @@ impl<E: DaemonEnv> ServerState<E> {
             full.extend(self.ask_voters().await.into_iter().map(|reply| reply.full));
         }
         let full = self.genuine(full, Statement::Full);
-        Ok(replica.read_memory(|state| state.proven_full_ms(&full) >= oldest).then_some(wire::Purge { full }))
+        Ok(replica
+            .read_memory(|state| state.proven_full_ms(&full) >= oldest)
+            .then_some(wire::Purge { full, tenants }))
     }
 
     /// Two nodes with a disk that is short of space. One such node is enough only if there is no other node.

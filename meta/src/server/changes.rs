@@ -1,18 +1,25 @@
 //! Requests that change something: proposed, committed, applied, answered.
 
+use env::fair::Party;
 use env::{Clock, DaemonEnv};
 use proto::commands::AuditContext;
 use proto::level::SOFTWARE;
+use proto::limits::DELETE_KEYS_MAX;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
-use proto::{ErrorCode, Failure, Identity, Level, Serial, wire};
+use proto::{ErrorCode, Failure, Identity, Level, ObjectKey, Serial, wire};
 
 use super::service::{LeaderState, ServerState};
+use crate::raft::node::{Proposer, Ticket};
 use crate::state::objects::rechecks;
 use crate::state::tenants::public;
 use crate::state::{MetaState, incident, refused};
+
+/// Beside other tenants, a command deletes at most this many keys, and the client sends the rest again. A command cannot be
+/// interrupted, and all others wait for it.
+const SHARED_DELETE_KEYS_MAX: usize = 100;
 
 /// The certificate with which a request was sent.
 pub(super) struct Sender {
@@ -20,6 +27,9 @@ pub(super) struct Sender {
     pub(super) serial: Serial,
     /// The access key for which a gateway has sent the request, or nothing.
     pub(super) access_key: String,
+    pub(super) party: Party,
+    /// Whether the request is about a tenant's data, and others have sent such requests lately.
+    pub(super) has_company: bool,
 }
 
 impl<E: DaemonEnv> ServerState<E> {
@@ -58,10 +68,15 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// Proposes a requested change. Refuses it when too many changes wait for their commit.
     pub(super) async fn propose_asked(&self, action: Action, sender: &Sender) -> Result<Outcome, Failure> {
-        let _permit = self.proposals.try_acquire().map_err(|_| {
+        let _permit = self.proposals.try_take(&sender.party, 1).ok_or_else(|| {
             Failure::new(ErrorCode::Overloaded, "too many changes wait for their commit: ask again later")
         })?;
-        let action = self.known_to_all(action).await?;
+        let mut action = self.known_to_all(action).await?;
+        if let Action::DeleteObjects(delete) = &mut action
+            && sender.has_company
+        {
+            shorten(delete);
+        }
         let by_operator = matches!(sender.identity, Identity::Operator(_));
         let is_audited = action.audit(AuditContext { by_operator, level: Level::FIRST }).is_some();
         let command = self.read_local(|state| {
@@ -79,16 +94,23 @@ impl<E: DaemonEnv> ServerState<E> {
             command
         });
         self.refuse_restricted(&action, &command).await?;
-        self.admit_rows(&action, sender).await?;
+        let ticket = Ticket {
+            proposer: Proposer::Peer(sender.party.clone()),
+            has_company: sender.has_company,
+            check: self.ration_check(&action, sender),
+            term: None,
+        };
         if matches!(action, Action::DeleteObjects(_)) && self.raft.leadership().leads {
             self.try_out(&action);
         }
         // A long upload is aborted in steps, between which other commands are applied.
         if matches!(action, Action::AbortUpload(_)) {
-            while self.propose_as(action.clone(), command.clone()).await? == Outcome::Done(false) {}
+            while self.propose_as(action.clone(), command.clone(), ticket.clone()).await?
+                == Outcome::Done(false)
+            {}
             return Ok(Outcome::Done(true));
         }
-        self.propose_as(action, command).await
+        self.propose_as(action, command, ticket).await
     }
 
     /// Fills in defaults, and removes the fields that a request may have, but the log must not have at the cluster's level.
@@ -123,11 +145,28 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// Proposes an action at the present cluster time. An action that is refused when it is applied is an error, too.
     pub(super) async fn propose(&self, action: Action) -> Result<Outcome, Failure> {
-        self.propose_as(action, wire::Command::default()).await
+        let proposer = match action {
+            Action::Purge(_)
+            | Action::Clear(_)
+            | Action::Expire(_)
+            | Action::AbortUpload(_)
+            | Action::ContinueRestore(_)
+            | Action::TendSites(_)
+            | Action::SwapExtents(_)
+            | Action::ReleaseExtents(_)
+            | Action::ForgetLeftovers(_) => Proposer::Tasks,
+            _ => Proposer::Leader,
+        };
+        self.propose_as(action, wire::Command::default(), Ticket { proposer, ..Ticket::default() }).await
     }
 
     /// `head` has the fields about the sender, and the level that they need.
-    async fn propose_as(&self, action: Action, head: wire::Command) -> Result<Outcome, Failure> {
+    async fn propose_as(
+        &self,
+        action: Action,
+        head: wire::Command,
+        ticket: Ticket,
+    ) -> Result<Outcome, Failure> {
         if self.read_local(|state| state.allows(&action)).is_err() {
             // A follower or a new leader may not have applied the end of the upgrade yet.
             self.raft.linearize().await?;
@@ -154,11 +193,29 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         let proposed_ms = if is_time { 0 } else { wall.as_millis() };
         let command = wire::Command { proposed_ms, level, software, action: Some(action), ..head };
-        match self.propose_in_turn(command).await?.outcome {
+        let proposed = self.propose_in_turn(command, ticket).await;
+        if proposed
+            .as_ref()
+            .is_err_and(|failure| matches!(failure.code, ErrorCode::QuotaExceeded | ErrorCode::ClusterFull))
+        {
+            // The ration has refused the command. Only a leader may do that, and this server may have been deposed.
+            self.raft.linearize().await?;
+        }
+        match proposed?.outcome {
             Some(Outcome::Failure(failure)) => Err(refused(failure)),
             Some(outcome) => Ok(outcome),
             None => Err(Failure::new(ErrorCode::Internal, "a command was applied without an outcome")),
         }
+    }
+}
+
+/// Leaves the first keys of a delete. A request that `apply` refuses for its form stays as it is.
+fn shorten(delete: &mut wire::DeleteObjects) {
+    let has_right_versions = delete.versions.is_empty() || delete.versions.len() == delete.keys.len();
+    let has_right_keys = delete.keys.iter().all(|key| ObjectKey::parse(key.clone()).is_ok());
+    if has_right_versions && has_right_keys && delete.keys.len() <= DELETE_KEYS_MAX {
+        delete.keys.truncate(SHARED_DELETE_KEYS_MAX);
+        delete.versions.truncate(SHARED_DELETE_KEYS_MAX);
     }
 }
 

@@ -16,6 +16,7 @@ use proto::{Failure, Level, wire};
 use tokio::sync::RwLock;
 
 use super::service::{ServerState, failed};
+use crate::raft::node::Ticket;
 use crate::state::MetaState;
 use crate::state::objects::uploads;
 
@@ -37,22 +38,27 @@ impl Gates {
 
 impl<E: DaemonEnv> ServerState<E> {
     /// Proposes a command. Below level 3, completions of encrypted uploads take turns with the commits of their parts.
-    pub(super) async fn propose_in_turn(&self, mut command: wire::Command) -> Result<wire::Outcome, Failure> {
+    pub(super) async fn propose_in_turn(
+        &self,
+        mut command: wire::Command,
+        ticket: Ticket,
+    ) -> Result<wire::Outcome, Failure> {
         let is_early = || self.read_local(MetaState::level) < Level::RECHECKS;
         match &mut command.action {
             Some(Action::CommitObject(wire::CommitObject { part: Some(part), .. })) if is_early() => {
                 let _passing = self.gates.of(&part.upload).read().await;
-                self.raft.propose(command, None).await
+                self.raft.propose(command, ticket).await
             }
             Some(Action::CompleteUpload(complete)) if is_encrypted(complete) && is_early() => {
                 let _closed = self.gates.of(&complete.upload).write().await;
                 let term = Some(self.raft.leadership().term);
                 let tick = Some(Action::Tick(wire::Tick::default()));
-                self.raft.propose(wire::Command { action: tick, ..Default::default() }, term).await?;
+                let tick = wire::Command { action: tick, ..Default::default() };
+                self.raft.propose(tick, Ticket { term, ..Ticket::default() }).await?;
                 self.read_long(|state, kv| uploads::correct(state, kv, complete)).map_err(failed)?;
-                self.raft.propose(command, term).await
+                self.raft.propose(command, Ticket { term, ..ticket }).await
             }
-            _ => self.raft.propose(command, None).await,
+            _ => self.raft.propose(command, ticket).await,
         }
     }
 }

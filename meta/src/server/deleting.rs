@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use env::{Clock, DaemonEnv, Rng};
 use proto::wire::command::Action;
-use proto::{CommandId, Failure, wire};
+use proto::{CommandId, ErrorCode, Failure, wire};
 use tracing::debug;
 
 use super::leading::{propose, round_pause};
 use super::preview::Preview;
 use super::service::{ServerState, Service};
+use crate::planning::purge_turns::PurgeTurns;
 use crate::state::MetaState;
 
 /// The shortest pause between two turns.
@@ -22,11 +23,13 @@ const BULK_VERSIONS: u64 = 1_000;
 
 /// Runs until the service stops.
 pub(super) async fn run<E: DaemonEnv>(service: Service<E>) {
+    let mut purge_turns = PurgeTurns::default();
     while let Some(shared) = service.shared() {
         let clock = shared.env.clock().clone();
         let began = clock.now();
-        let turn =
-            turn(&shared).await.inspect_err(|failure| debug!(%failure, "a round of deletions was aborted"));
+        let turn = turn(&shared, &mut purge_turns)
+            .await
+            .inspect_err(|failure| debug!(%failure, "a round of deletions was aborted"));
         let length = turn.ok().flatten().unwrap_or_else(|| round_pause(&shared.options));
         // The state is not held during the pause, so that a stopping server need not wait.
         drop(shared);
@@ -36,7 +39,10 @@ pub(super) async fn run<E: DaemonEnv>(service: Service<E>) {
 
 /// Proposes one command for each deletion, and a purge. Returns how long they take at the allowed rate; `None` when there is no
 /// reason to hurry.
-async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>, Failure> {
+async fn turn<E: DaemonEnv>(
+    shared: &ServerState<E>,
+    purge_turns: &mut PurgeTurns,
+) -> Result<Option<Duration>, Failure> {
     let leadership = shared.raft.leadership();
     if !leadership.leads || !shared.raft.is_followed() {
         return Ok(None);
@@ -45,7 +51,7 @@ async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>,
     let restored = restore(shared).await?;
     repair(shared).await?;
     let deletions = shared.read_local(MetaState::deletions);
-    let purge = shared.next_purge(leadership.term).await?;
+    let purge = shared.next_purge(leadership.term, purge_turns).await?;
     // An early purge does not hurry, since disks need time to report the space that it frees.
     let hurries = purge.as_ref().map_or(!deletions.is_empty(), |purge| purge.full.is_empty());
     let mut cleared = None;
@@ -55,7 +61,7 @@ async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>,
         }
     }
     let purged = match purge {
-        Some(purge) => carry_out(shared, Action::Purge(purge)).await?,
+        Some(purge) => carry_out_purge(shared, purge, purge_turns).await?,
         None => None,
     };
     // A refused command is not repeated in a hurry.
@@ -114,13 +120,39 @@ async fn repair<E: DaemonEnv>(shared: &ServerState<E>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns about how many versions the action has cleared or purged; `None` if it was refused.
+/// Returns about how many versions the action has cleared; `None` if it was refused.
 async fn carry_out<E: DaemonEnv>(shared: &ServerState<E>, action: Action) -> Result<Option<u64>, Failure> {
+    let versions = versions_removed_by(shared, &action);
+    Ok(propose(shared, action).await?.then_some(versions))
+}
+
+/// Like [`carry_out`]. A purge that fails in its trial changes the turns of its tenants.
+async fn carry_out_purge<E: DaemonEnv>(
+    shared: &ServerState<E>,
+    purge: wire::Purge,
+    turns: &mut PurgeTurns,
+) -> Result<Option<u64>, Failure> {
+    let (tenants, action) = (purge.tenants.clone(), Action::Purge(purge));
+    let versions = versions_removed_by(shared, &action);
+    match shared.propose(action).await {
+        Ok(_) => Ok(Some(versions)),
+        Err(failure) if matches!(failure.code, ErrorCode::NotLeader | ErrorCode::Unavailable) => Err(failure),
+        Err(failure) => {
+            debug!(%failure, "a purge was refused");
+            if failure.code == ErrorCode::Internal {
+                turns.note_failure(tenants, shared.env.clock().now());
+            }
+            Ok(None)
+        }
+    }
+}
+
+/// About how many versions the action will clear or purge.
+fn versions_removed_by<E: DaemonEnv>(shared: &ServerState<E>, action: &Action) -> u64 {
     let cleared =
         |state: &MetaState| state.tasks().all().map(|task| task.slots_done).fold(0, u64::saturating_add);
-    let versions = shared.try_out(&action).map_or(0, |Preview { before, after, .. }| {
+    shared.try_out(action).map_or(0, |Preview { before, after, .. }| {
         let purged = before.totals().deleted_versions.saturating_sub(after.totals().deleted_versions);
         cleared(&after).saturating_sub(cleared(&before)).max(purged)
-    });
-    Ok(propose(shared, action).await?.then_some(versions))
+    })
 }

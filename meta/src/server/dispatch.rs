@@ -53,9 +53,7 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::ListUploads(list) => {
                 self.scan(|state, kv| uploads::list_uploads(state, kv, &list)).await.map(Reply::ListUploads)
             }
-            Call::ListParts(list) => {
-                self.scan(|state, kv| uploads::list_parts(state, kv, &list)).await.map(Reply::ListParts)
-            }
+            Call::ListParts(list) => self.list_parts(&list).await.map(Reply::ListParts),
             Call::ListBuckets(list) => self.list_buckets(&list).await.map(Reply::ListBuckets),
             Call::GetPublicBucket(get) => self
                 .scan(|state, kv| tenants::public::get_public_bucket(state, kv, &get))
@@ -94,6 +92,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 self.scan(|state, kv| portal::list_rosters(state, kv, &list)).await.map(Reply::ListRosters)
             }
 
+            Call::ReportLoad(report) => self.note_load(&peer, report).map(Reply::ReportLoad),
             Call::Heartbeat(beat) => self.heartbeat(beat, peer_software).map(Reply::Heartbeat),
             Call::TakeWork(take) => self.assign_work(&take).await.map(Reply::TakeWork),
             Call::GetMap(get) => self.get_map(&get).await.map(Reply::GetMap),
@@ -195,7 +194,7 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         match call {
             Call::Bootstrap(_) | Call::ClusterInfo(_) | Call::RaftJoin(_) => Ok(()),
-            Call::Witness(_) | Call::Heartbeat(_) => self.bootstrapped(),
+            Call::Witness(_) | Call::Heartbeat(_) | Call::ReportLoad(_) => self.bootstrapped(),
             Call::ConfirmDrops(_) => self.raft.check_progress().and_then(|()| self.bootstrapped()),
             _ => {
                 // The only voter serves what it can. Its status might wait for ever, so the error reports the stall.

@@ -8,7 +8,8 @@
 //! the state with the reports of nodes, [`deleting`] empties deleted buckets, and [`follower`] answers reads on followers.
 //! [`completions`] corrects the salts of encrypted uploads below level 3, and [`ledgers`] adds the free space to ledgers.
 //! [`probes`] checks the nodes for which a put waits, and [`space`] keeps the volumes from filling up. [`preview`] applies a
-//! command to a copy of the state before its turn, and [`recoding`] runs the jobs of recodings.
+//! command to a copy of the state before its turn, and [`recoding`] runs the jobs of recodings. [`fairness`] gives listings
+//! their turns and sums the load of tenants, and [`silent_puts`] aborts the uploads of puts that have gone.
 
 mod access;
 mod attestations;
@@ -18,6 +19,7 @@ mod completions;
 mod deleting;
 mod dispatch;
 mod failover;
+mod fairness;
 mod follower;
 mod keys;
 mod leading;
@@ -31,6 +33,7 @@ mod queries;
 mod reach;
 mod recoding;
 mod service;
+mod silent_puts;
 mod sites;
 mod space;
 mod status;
@@ -162,6 +165,8 @@ impl<E: DaemonEnv> Server<E> {
             env.spawn().spawn("meta-log", space::bound_log(service.clone())),
             env.spawn().spawn("meta-compact", space::compact(service.clone())),
             env.spawn().spawn("meta-audit", access::report_calls(service.clone())),
+            env.spawn().spawn("meta-load", fairness::report_load(service.clone())),
+            env.spawn().spawn("meta-silent", silent_puts::run(service.clone())),
             env.spawn().spawn("meta-moved", moved::follow_members(service.clone())),
         ];
         if !invited.is_empty() {

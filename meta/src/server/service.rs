@@ -5,16 +5,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use env::fair::FairSemaphore;
 use env::rpc::{Answer, CallError, Caller, Handler, Incoming, Local, Software, Target};
 use env::{Clock, DaemonEnv, Expect, Kvs, Lock, Monotonic, Rng, Rounds, SharedLock, Snapshots, Spawn};
 use proto::calls::{Service as ServiceKind, forbid_overwrite};
 use proto::wire::response::Result as Reply;
 use proto::{ClusterId, ErrorCode, Failure, Identity, MetaId, NodeId, Timestamp, wire};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use tracing::{info, warn};
 
 use super::changes::Sender;
 use super::completions::Gates;
+use super::fairness::Fairness;
+use super::silent_puts::SignsOfLife;
 use super::space::SpaceWatch;
 use crate::health::duplicate_nodes::DuplicateNodes;
 use crate::health::key_reports::KeyReports;
@@ -54,7 +57,9 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) root: RaftStore<<E::Kvs as Kvs>::Kv>,
     pub(super) raft: RaftNode<E>,
     pub(super) caller: Caller<E>,
-    pub(super) proposals: Semaphore,
+    pub(super) proposals: FairSemaphore,
+    pub(super) fairness: Fairness<E::Clock>,
+    pub(super) signs_of_life: SignsOfLife,
     /// Held while this server founds or joins a cluster.
     pub(super) joining: tokio::sync::Mutex<()>,
     /// Held while a forecast is computed, so that viewers can take no more than one processor.
@@ -139,8 +144,10 @@ impl<E: DaemonEnv> Handler<E> for Service<E> {
         let stopping = || Failure::new(ErrorCode::Unavailable, "this metadata server is stopping");
         let shared = self.shared().ok_or_else(stopping)?;
         let access_key = std::mem::take(&mut incoming.access_key);
-        let sender =
-            Sender { identity: incoming.peer.clone(), serial: incoming.peer_serial.clone(), access_key };
+        let (party, has_company) = shared.note_request(&incoming.peer, &incoming.call);
+        let (identity, serial) = (incoming.peer.clone(), incoming.peer_serial.clone());
+        let sender = Sender { identity, serial, access_key, party, has_company };
+        let _turn = shared.turn_to_list(&incoming.call, &sender).await;
         // Planners may hold this lock for long, and the gateway's next call is as good a sign of life.
         if matches!(sender.identity, Identity::Gateway(_))
             && let Some(mut leader_state) = shared.leader_state.try_lock()
@@ -183,7 +190,9 @@ impl<E: DaemonEnv> ServerState<E> {
     ) -> Self {
         let leader_state = Lock::new(LeaderState::new(0, &options, Monotonic::default()));
         Self {
-            proposals: Semaphore::new(options.proposals_in_flight_max),
+            proposals: FairSemaphore::new(options.proposals_in_flight_max as u64),
+            fairness: Fairness::new(env.clock().clone()),
+            signs_of_life: SignsOfLife::default(),
             joining: tokio::sync::Mutex::default(),
             forecasting: tokio::sync::Mutex::default(),
             updating_health: tokio::sync::Mutex::default(),

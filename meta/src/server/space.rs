@@ -1,5 +1,6 @@
 //! Keeps the volumes of the metadata servers from filling up. Each server measures its volume and its rows, bounds its log, and
-//! compacts its state while space is short. The leader refuses commands before it proposes them, so this needs no level.
+//! compacts its state while space is short. The leader refuses commands after their trial, before it appends them, so this needs no
+//! level.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,17 +8,19 @@ use std::time::Duration;
 
 use env::{Clock, DaemonEnv, KeyRange, Kv, Lock, Monotonic, Spawn};
 use proto::wire::command::Action;
-use proto::{Failure, Identity, wire};
+use proto::{Identity, wire};
 use tracing::warn;
 
 use super::changes::Sender;
 use super::leading::round_pause;
-use super::service::{ServerState, Service, failed};
-use crate::planning::demand::Demand;
+use super::service::{ServerState, Service};
+use crate::planning::demand::{Demand, Ration};
 use crate::planning::metadata_room::{MetadataRoom, deciding_volume};
+use crate::raft::node::CostCheck;
 use crate::raft::node::retention::Retention;
 use crate::raft::replica::TABLES;
 use crate::state::tenants::shares::Shares;
+use crate::state::{Cost, Growth};
 
 /// How long a look at the file systems may take. The last result counts until then.
 const VOLUMES_WITHIN: Duration = Duration::from_secs(1);
@@ -31,7 +34,7 @@ const COMPACTION_PAUSE: Duration = Duration::from_secs(2);
 /// One server's knowledge of the space. It outlives terms, so that a new leader admits nothing unchecked.
 #[derive(Default)]
 pub(super) struct SpaceWatch {
-    pub(super) room: Lock<MetadataRoom>,
+    pub(super) room: Arc<Lock<MetadataRoom>>,
     /// The earliest time of the next measurement of the rows. Held during a measurement.
     next_shares: Lock<Monotonic>,
     /// The state was compacted after the last snapshot.
@@ -113,23 +116,18 @@ async fn rest<E: DaemonEnv>(shared: Arc<ServerState<E>>, pause: Duration) {
 }
 
 impl<E: DaemonEnv> ServerState<E> {
-    /// Refuses a command for which the volumes have no room.
-    pub(super) async fn admit_rows(&self, action: &Action, sender: &Sender) -> Result<(), Failure> {
-        let by_operator = matches!(sender.identity, Identity::Operator(_));
-        let Some(demand) = Demand::of(self.raft.replica().live().state(), action, by_operator) else {
-            return Ok(());
-        };
-        let checked = self.space.room.lock().check(demand);
-        if let Err(refusal) = checked {
-            // Only a leader may refuse, and a repeated command has to get its first answer.
-            self.raft.linearize().await?;
-            self.raft.applied_whole_log().await?;
-            let Some(id) = action.command_id() else { return Err(refusal) };
-            if !self.raft.replica().read(|state, kv| state.is_carried_out(kv, id)).map_err(failed)? {
-                return Err(refusal);
+    /// The check that refuses a command if the volumes have no room for what its trial has written.
+    pub(super) fn ration_check(&self, action: &Action, sender: &Sender) -> Option<CostCheck> {
+        let ration = Ration::of(action, matches!(sender.identity, Identity::Operator(_)))?;
+        let room = self.space.room.clone();
+        Some(Arc::new(move |cost: Cost| {
+            let (mut room, demand) = (room.lock(), ration.demand(cost));
+            // A repeated command has to get its first answer.
+            if cost.growth != Growth::None {
+                room.check(demand)?;
             }
-        }
-        self.space.room.lock().pace(demand)
+            room.pace(demand)
+        }))
     }
 
     /// Whether the leader may delete or restore many versions now. While space is short, compactions have to keep up with it.

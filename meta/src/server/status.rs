@@ -59,6 +59,7 @@ impl<E: DaemonEnv> ServerState<E> {
             applied_index: self.raft.applied_index(),
             members: voters::with_racks(state.map(), self.raft.member_status()),
             breaches: self.raft.breaches(),
+            busiest: Some(self.busiest_tenants(state)),
             keys: keys::queries::status(state),
             unwritable_profiles: unwritable_profiles(state),
             ..status::get_status(state, kv)?

@@ -13,7 +13,7 @@ use crate::state::db::tx::row;
 use crate::state::error::{Error, Result, invalid};
 use crate::state::parse::{TIME_MS_MAX, command_id, is_over};
 use crate::state::protect::audit::Act;
-use crate::state::{MetaState, Pending, Tx, invariants};
+use crate::state::{Cost, MetaState, Pending, Tx, invariants, subject};
 
 /// Expired outcomes that each command drops. They are more than a command adds, so that outcomes never pile up.
 const DROPPED_PER_COMMAND: usize = 4;
@@ -53,10 +53,26 @@ impl MetaState {
         command: wire::Command,
         pending: &mut Pending,
     ) -> Result<wire::Outcome, StorageError> {
+        Ok(self.apply_with_cost(kv, index, position, command, pending)?.0)
+    }
+
+    /// Like [`apply_within`](Self::apply_within), and also returns what the command has written.
+    ///
+    /// # Errors
+    ///
+    /// As `apply`.
+    pub fn apply_with_cost(
+        &mut self,
+        kv: &dyn KvRead,
+        index: u64,
+        position: usize,
+        command: wire::Command,
+        pending: &mut Pending,
+    ) -> Result<(wire::Outcome, Cost), StorageError> {
         if command.proposed_ms > TIME_MS_MAX {
             let sentence =
                 format!("the leader's clock says {} ms, beyond the year 10889", command.proposed_ms);
-            return Ok(refusal(Failure::new(ErrorCode::InvalidRequest, sentence)));
+            return Ok((refusal(Failure::new(ErrorCode::InvalidRequest, sentence)), Cost::default()));
         }
         let totals = self.totals.clone();
         let proposed = self.limit_time(Timestamp::from_millis(command.proposed_ms));
@@ -72,6 +88,9 @@ impl MetaState {
             Some(Action::Tick(_)) => DROPPED_PER_TICK,
             _ => DROPPED_PER_COMMAND,
         };
+        if let Some(tenant) = command.action.as_ref().and_then(|action| subject::tenant(self, action)) {
+            tx.payer = self.payer_named(tenant);
+        }
         let outcome = match self.once(&mut tx, command.action) {
             Ok(result) => wire::Outcome { outcome: Some(result) },
             Err(Error::Refused(failure)) => refusal(failure),
@@ -80,11 +99,12 @@ impl MetaState {
         self.drop_expired(&mut tx, drops)?;
         self.write_feed(&mut tx)?;
         invariants::check(self, &totals, &tx)?;
+        self.settle_charges(&mut tx)?;
         if self.totals != totals {
             tx.put(t::TOTALS, t::totals_key(), &self.totals);
         }
         self.gaps = tx.gaps.take().trimmed();
-        Ok(outcome)
+        Ok((outcome, Cost::of(&tx)?))
     }
 
     /// Carries out an action unless an action with the same id was carried out before.
@@ -100,15 +120,12 @@ impl MetaState {
             return repeated(&action, stored);
         }
         self.check_command_age(id)?;
-        // The upload's row answers such a command, which changes nothing however often it arrives. A stored copy of that answer
-        // would count for no tenant, so one tenant could fill the volumes of all.
-        if self.level() >= Level::FREE_REPEATS && self.repeats_a_completion(tx, &action)? {
-            return self.audited(tx, action);
-        }
         let result = self.audited(tx, action);
         let outcome = match &result {
             // The command is not finished, and comes again under the same id.
             Ok(Outcome::Done(false)) => return result,
+            // Other rows answer this command, which changes nothing however often it arrives.
+            Ok(_) if tx.is_repeat && self.level() >= Level::FREE_REPEATS => return result,
             Ok(result) => wire::Outcome { outcome: Some(result.clone()) },
             // The caller takes this refusal for the end of the command, so an earlier attempt that arrives late must not find the
             // condition true.
@@ -117,7 +134,11 @@ impl MetaState {
             }
             Err(_) => return result,
         };
-        tx.put(t::COMMANDS, t::command_key(id), &wire::CommandRow { outcome: Some(outcome) });
+        tx.put(
+            t::COMMANDS,
+            t::command_key(id),
+            &wire::CommandRow { outcome: Some(outcome), payer: tx.payer },
+        );
         self.oldest_command = Some(self.oldest_command.map_or(id, |oldest| oldest.min(id)));
         result
     }

@@ -28,6 +28,7 @@
 mod apply;
 mod bounds;
 pub mod cluster;
+mod cost;
 pub mod db;
 mod error;
 pub mod incident;
@@ -64,6 +65,7 @@ use proto::{
 
 pub use apply::refused;
 pub use cluster::profiles::SUBSTITUTES_MAX;
+pub use cost::{Cost, Growth};
 pub use db::pending::{Overlay, Pending};
 pub use error::{Error, Result};
 pub use invariants::Invariant;
@@ -110,6 +112,7 @@ pub struct MetaState {
     keys: CopyOnWrite<keys::Keys>,
     /// For each tenant, the sums over its buckets.
     usage: CopyOnWrite<BTreeMap<TenantId, tenants::quota::Usage>>,
+    accounts: CopyOnWrite<tenants::charges::Accounts>,
     /// No command older than this has a row.
     oldest_command: Option<CommandId>,
     /// No upload older than this has a row.
@@ -136,6 +139,7 @@ impl MetaState {
         state.load_protection(kv)?;
         state.sites = sites::Sites::load(kv)?;
         *state.keys = keys::Keys::load(kv)?;
+        *state.accounts = tenants::charges::load(kv)?;
         *state.upkeep = row(kv, t::UPKEEP, &t::totals_key())?.unwrap_or_default();
         *state.disk_histories = cluster::disk_history::load(kv)?;
         for_each_row(kv, t::TASKS, t::whole_table(), |_, value| {
@@ -214,6 +218,11 @@ impl MetaState {
     /// The cluster map.
     pub fn map(&self) -> &ClusterMap {
         &self.map
+    }
+
+    /// The names of all tenants.
+    pub fn tenant_names(&self) -> impl Iterator<Item = &str> {
+        self.tenants.keys().map(String::as_str)
     }
 
     /// Counters, cluster time and the cluster id.

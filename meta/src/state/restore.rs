@@ -64,6 +64,7 @@ impl MetaState {
             self.record(&mut tx, None, Act::new("restore-metadata", text))?;
         }
         tx.put(t::TOTALS, t::totals_key(), &self.totals);
+        self.settle_charges(&mut tx)?;
         Ok(pending)
     }
 }

@@ -41,6 +41,11 @@ impl Subject {
     }
 }
 
+/// The tenant that an action is about.
+pub(super) fn tenant<'a>(state: &'a MetaState, action: &'a Action) -> Option<&'a str> {
+    place(state, action).map(|(tenant, _)| tenant)
+}
+
 /// The tenant and the bucket of an action.
 fn place<'a>(state: &'a MetaState, action: &'a Action) -> Option<(&'a str, &'a str)> {
     match action {
@@ -74,6 +79,7 @@ fn place<'a>(state: &'a MetaState, action: &'a Action) -> Option<(&'a str, &'a s
         | Action::ContinueRestore(wire::ContinueRestore { task, .. }) => {
             state.tasks.get(TaskId(*task)).map(|task| (task.tenant.as_str(), task.bucket.as_str()))
         }
+        Action::Purge(wire::Purge { tenants, .. }) if tenants.len() == 1 => Some((&tenants[0], "")),
         Action::Expire(expire) => state.names_of(BucketId(expire.bucket)),
         Action::CreateTenant(wire::CreateTenant { tenant, .. })
         | Action::Freeze(wire::Freeze { tenant, .. })

@@ -151,7 +151,8 @@ impl<E: DaemonEnv> RaftNode<E> {
             return Err(cannot());
         }
         let entries = [entry_after(last, 1, Proposal(request.command))];
-        let result = self.env.spawn().compute(|| self.try_entries(&live, &entries)).ok_or_else(cannot)?;
+        let result =
+            self.env.spawn().compute(|| self.try_entries(&live, &entries, u64::MAX)).ok_or_else(cannot)?;
         let has_failed = result.is_err();
         match result {
             Err(failed) if failed.is_of_store => return Err(cannot()),

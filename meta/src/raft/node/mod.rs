@@ -11,6 +11,9 @@ pub(crate) mod retention;
 mod sequencer;
 mod shared;
 mod stalls;
+mod turns;
+
+pub(crate) use sequencer::{CostCheck, Proposer, Ticket};
 
 use std::io;
 use std::sync::Arc;
@@ -332,12 +335,6 @@ impl<E: DaemonEnv> RaftNode<E> {
             .core
             .ask(|raft| async move { raft.wait(None).applied_index_at_least(Some(index), "a read").await });
         applied.await.map(drop).map_err(|_| stopped(&Fatal::Stopped))
-    }
-
-    /// Returns when the state here has all entries that were in the log before the call, also the uncommitted ones.
-    pub(crate) async fn applied_whole_log(&self) -> Result<(), Failure> {
-        let last = self.core.metrics().borrow_watched().last_log_index;
-        self.applied(last.unwrap_or(0)).await
     }
 
     async fn confirm(&self) -> Result<Linearizer<TypeConfig>, Failure> {

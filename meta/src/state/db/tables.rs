@@ -6,6 +6,7 @@
 //! ```text
 //! table       key                                            value
 //! totals      partition u16                                  Totals
+//! totals      partition u16 | tenant u32                     Charges
 //! nodes       partition u16 | node u32                       Node
 //! disks       partition u16 | disk u32                       Disk
 //! profiles    partition u16 | profile u32                    Profile
@@ -41,7 +42,7 @@
 //! history     partition u16 | tenant name | 0 | 2 | bucket name | 0 | key | 0 | not(version) u64 | time u64 | index u64   of a version
 //! activity    partition u16 | tenant name | 0 | hour u64 | actor as text   Activity
 //! sites       partition u16 | 0, 1, 2 | tenant name, or 3 | collection   VaultRow, SourceRow, TenantCopy or CopyHead
-//! feed        partition u16 | period u64 | bucket u32 | position u64   RowName
+//! feed        partition u16 | period u64 | bucket u32 | position u64   FeedRow
 //! copies      partition u16 | collection | key | 0 | not(version) u64 | not(point of arrival) u64   ObjectRow
 //! points      partition u16 | collection | number u64        Point
 //! departures  partition u16 | collection | 0 | point u64, or 1 | end of the lock u64 | rest of the key in `copies`   nothing
@@ -64,7 +65,7 @@ use proto::{BucketId, CommandId, ExtentId, GroupId, PartitionId, Serial};
 
 use crate::state::error::corrupt;
 
-/// Counters, cluster time, cluster id.
+/// Counters, cluster time and the cluster id; and the charges of each tenant.
 pub const TOTALS: Table = "totals";
 /// The map's nodes.
 pub const NODES: Table = "nodes";
@@ -217,7 +218,7 @@ pub(crate) fn key(parts: &[&[u8]]) -> Bytes {
     key.into()
 }
 
-/// Key of the one row of `totals`.
+/// Key of the first row of `totals`.
 pub fn totals_key() -> Bytes {
     key(&[])
 }

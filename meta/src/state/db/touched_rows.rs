@@ -27,14 +27,22 @@ pub(crate) const TABLES: [Table; 13] = [
     t::RECODED,
 ];
 
-/// The rows that a command has touched in the tables in `TABLES`. Rows of other tables are not tracked.
+/// Further tables that are tracked, because their rows are [charged](crate::state::tenants::charges) to tenants.
+const ONLY_CHARGED: [Table; 4] = [t::COMMANDS, t::AUDIT, t::FEED, t::PORTAL];
+
+fn is_tracked(table: Table) -> bool {
+    TABLES.contains(&table) || ONLY_CHARGED.contains(&table)
+}
+
+/// The rows that a command has touched in the tracked tables.
 #[derive(Debug, Default)]
 pub(crate) struct TouchedRows(RefCell<BTreeMap<(Table, Bytes), Row>>);
 
 #[derive(Debug)]
 struct Row {
     before: Before,
-    is_changed: bool,
+    /// The latest change by the command, in which `None` is a removal.
+    change: Option<Option<Bytes>>,
 }
 
 /// The value of a row before the command.
@@ -55,17 +63,17 @@ impl TouchedRows {
         key: &[u8],
         read: impl FnOnce() -> Result<Option<Bytes>, StorageError>,
     ) -> Result<Option<Bytes>, StorageError> {
-        if !TABLES.contains(&table) {
+        if !is_tracked(table) {
             return read();
         }
         match self.0.borrow_mut().entry((table, Bytes::copy_from_slice(key))) {
             Entry::Occupied(row) => match row.get() {
-                Row { before: Before::Known(value), is_changed: false } => Ok(value.clone()),
+                Row { before: Before::Known(value), change: None } => Ok(value.clone()),
                 _ => read(),
             },
             Entry::Vacant(row) => {
                 let value = read()?;
-                row.insert(Row { before: Before::Known(value.clone()), is_changed: false });
+                row.insert(Row { before: Before::Known(value.clone()), change: None });
                 Ok(value)
             }
         }
@@ -73,8 +81,8 @@ impl TouchedRows {
 
     /// Notes a row that the command has read.
     pub(crate) fn record_read(&self, table: Table, key: &Bytes, value: &Bytes) {
-        if TABLES.contains(&table) {
-            let row = || Row { before: Before::Known(Some(value.clone())), is_changed: false };
+        if is_tracked(table) {
+            let row = || Row { before: Before::Known(Some(value.clone())), change: None };
             self.0.borrow_mut().entry((table, key.clone())).or_insert_with(row);
         }
     }
@@ -85,24 +93,38 @@ impl TouchedRows {
         table: Table,
         key: Bytes,
         pending: Option<Option<Bytes>>,
+        value: Option<Bytes>,
     ) {
-        if TABLES.contains(&table) {
+        if is_tracked(table) {
             let before = pending.map_or(Before::Stored, Before::Known);
-            let row = Row { before, is_changed: false };
-            self.0.get_mut().entry((table, key)).or_insert(row).is_changed = true;
+            let row = Row { before, change: None };
+            self.0.get_mut().entry((table, key)).or_insert(row).change = Some(value);
         }
     }
 
-    /// Whether the command has changed any row.
+    /// Whether the command has changed any row of the [`TABLES`].
     pub(crate) fn has_changes(&self) -> bool {
-        self.0.borrow().values().any(|row| row.is_changed)
+        self.0.borrow().iter().any(|((table, _), row)| row.change.is_some() && TABLES.contains(table))
+    }
+
+    /// Calls `visit` with each changed row: its table, its key, its value before the command, and its value now.
+    pub(crate) fn for_each_change(
+        &self,
+        mut visit: impl FnMut(Table, &Bytes, &Before, Option<&Bytes>) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        for ((table, key), row) in self.0.borrow().iter() {
+            if let Some(after) = &row.change {
+                visit(table, key, &row.before, after.as_ref())?;
+            }
+        }
+        Ok(())
     }
 
     /// The rows of a table that the command has changed.
     pub(crate) fn changes(&self, table: Table) -> Vec<(Bytes, Before)> {
         let touched = self.0.borrow();
         let rows = touched.range((table, Bytes::new())..).take_while(|((other, _), _)| *other == table);
-        let changed = rows.filter(|(_, row)| row.is_changed);
+        let changed = rows.filter(|(_, row)| row.change.is_some());
         changed.map(|((_, key), row)| (key.clone(), row.before.clone())).collect()
     }
 }

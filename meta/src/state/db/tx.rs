@@ -42,6 +42,22 @@ pub(crate) struct Tx<'a> {
     pub(crate) work: usize,
     /// The bucket and the new end of a retention, if the command has only made it longer.
     pub(crate) extension: Option<(String, u64)>,
+    /// The id of the tenant that is [charged](crate::state::tenants::charges) for new rows, or 0.
+    pub(crate) payer: u32,
+    /// The handler has answered from the rows of an earlier command, and changed nothing.
+    pub(crate) is_repeat: bool,
+    /// The number of rows that the command has written or removed, in any table.
+    pub(crate) rows_written: u64,
+    /// The bytes of their keys and values.
+    pub(crate) bytes_written: u64,
+}
+
+/// A row that a command has made, changed or removed.
+pub(crate) struct Change<'a> {
+    pub(crate) table: Table,
+    pub(crate) key: &'a Bytes,
+    pub(crate) before: Option<&'a Bytes>,
+    pub(crate) after: Option<&'a Bytes>,
 }
 
 impl<'a> Tx<'a> {
@@ -67,6 +83,10 @@ impl<'a> Tx<'a> {
             contents: 0,
             work: 0,
             extension: None,
+            payer: 0,
+            is_repeat: false,
+            rows_written: 0,
+            bytes_written: 0,
         }
     }
 
@@ -108,8 +128,24 @@ impl<'a> Tx<'a> {
     }
 
     fn set(&mut self, table: Table, key: Bytes, value: Option<Bytes>) {
-        let pending = self.pending.set(table, key.clone(), value);
-        self.touched.record_change(table, key, pending);
+        self.rows_written += 1;
+        self.bytes_written += (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64;
+        let pending = self.pending.set(table, key.clone(), value.clone());
+        self.touched.record_change(table, key, pending, value);
+    }
+
+    /// Calls `visit` with each tracked row that differs from what it was before the command.
+    pub(crate) fn for_each_changed_row(
+        &self,
+        mut visit: impl FnMut(Change<'_>) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        self.touched.for_each_change(|table, key, before, after| {
+            let before = self.value_before(table, key, before.clone())?;
+            if before.as_ref() == after {
+                return Ok(());
+            }
+            visit(Change { table, key, before: before.as_ref(), after })
+        })
     }
 
     /// Whether the command has changed rows that the invariants are about.

@@ -189,7 +189,7 @@ fn objects_are_checked() {
             let (key, mut row) = first::<wire::ObjectRow>(&tx.view(), t::OBJECTS);
             spoil(&mut row);
             if invariant == Invariant::ObjectSize && !row.content.is_empty() {
-                let page = wire::ContentRow { objects: 0, extents: row.extents.clone() };
+                let page = wire::ContentRow { objects: 0, extents: row.extents.clone(), payer: 0 };
                 tx.put(t::CONTENTS, t::content_key(&row.content, row.size), &page);
             }
             if invariant == Invariant::ContentObjects {

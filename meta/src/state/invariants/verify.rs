@@ -16,6 +16,7 @@ use crate::state::objects::uploads::PartCounts;
 use crate::state::protect::deleted::{deleted_row_bytes, row_bytes};
 use crate::state::recode::rows::{all_evidence, evidence_key, uses_key};
 use crate::state::repairs::lacks_versioning;
+use crate::state::tenants::charges;
 use crate::state::{Invariant, MetaState, sites};
 
 /// Recomputes every counter, follows every reference both ways, and compares memory with the rows. Each discrepancy is a
@@ -40,6 +41,7 @@ pub fn verify(state: &MetaState, kv: &dyn KvRead) -> Result<Vec<String>, Storage
     check.forwardings(kv, &mut claims)?;
     check.extents(kv, claims)?;
     check.garbage(kv)?;
+    check.expect(|| "the charges of the tenants".into(), &*state.accounts, &charges::recount(kv)?);
     for (table, gap) in state.gaps.ranges() {
         check.expect(
             || format!("rows in a gap of {table}"),
@@ -105,6 +107,7 @@ impl Check<'_> {
     fn memory(&mut self, loaded: &MetaState) {
         let state = self.state;
         self.expect(|| "totals".into(), &state.totals, &loaded.totals);
+        self.expect(|| "accounts".into(), &state.accounts, &loaded.accounts);
         self.expect(|| "tenants".into(), &state.tenants, &loaded.tenants);
         self.expect(|| "access keys".into(), &state.access_keys, &loaded.access_keys);
         for key in state.access_keys.values() {

@@ -131,6 +131,7 @@ impl MetaState {
                 bucket: bucket.0,
                 key: key.clone(),
                 version: tx.version.0,
+                payer: tx.payer,
             };
             self.insert_extent(tx, group, id, row)?;
         }

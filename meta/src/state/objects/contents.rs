@@ -136,7 +136,11 @@ fn head(tx: &Tx<'_>, content: &[u8]) -> Result<wire::ContentRow, StorageError> {
 fn add_content(tx: &mut Tx<'_>, extents: &[wire::ExtentRef], objects: u32) -> Bytes {
     let content = Bytes::from([tx.version.0.to_be_bytes(), tx.contents.to_be_bytes()].concat());
     tx.contents += 1;
-    tx.put(t::CONTENTS, t::content_key(&content, 0), &wire::ContentRow { objects, extents: Vec::new() });
+    tx.put(
+        t::CONTENTS,
+        t::content_key(&content, 0),
+        &wire::ContentRow { objects, extents: Vec::new(), payer: tx.payer },
+    );
     add_pages(tx, &content, 0, extents);
     content
 }
@@ -145,7 +149,7 @@ fn add_pages(tx: &mut Tx<'_>, content: &[u8], start: u64, extents: &[wire::Exten
     let mut end = start;
     for page in extents.chunks(PAGE) {
         end = end.saturating_add(bytes_of(page));
-        let row = wire::ContentRow { objects: 0, extents: page.to_vec() };
+        let row = wire::ContentRow { objects: 0, extents: page.to_vec(), payer: tx.payer };
         tx.put(t::CONTENTS, t::content_key(content, end), &row);
     }
 }

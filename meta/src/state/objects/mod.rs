@@ -10,6 +10,7 @@ pub mod list;
 pub mod open_put;
 pub mod rechecks;
 pub(super) mod s3_metadata;
+pub mod silent_puts;
 pub mod uploads;
 pub mod versions;
 
@@ -122,7 +123,8 @@ impl MetaState {
             tx.delete(t::INCOMPLETE, key.clone());
         }
         tx.delete(t::EXTENTS, key.clone());
-        let garbage = wire::GarbageRow { length: row.length, slots, deleted_ms: tx.now.as_millis() };
+        let garbage =
+            wire::GarbageRow { length: row.length, slots, deleted_ms: tx.now.as_millis(), payer: row.payer };
         tx.put(t::GARBAGE, key, &garbage);
         Ok(())
     }

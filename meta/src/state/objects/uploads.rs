@@ -13,12 +13,11 @@ use proto::checksum::Joined;
 use proto::limits::{COMPLETED_MS, LIST_PAGE_MAX, OBJECT_BYTES_MAX, PARTS_EXTENTS_MAX, PARTS_MAX, UPLOAD_MS};
 use proto::prost::Message;
 use proto::{BucketId, CommandId, ErrorCode, Level, ObjectKey, Timestamp, wire};
-use wire::command::Action;
 use wire::outcome::Outcome;
 
 use crate::state::bounds::ROW_BYTES_PER_EXTENT;
 use crate::state::db::tables as t;
-use crate::state::db::tx::{decode, row};
+use crate::state::db::tx::{decode, for_each_row, row};
 use crate::state::error::{Error, Result, invalid, refuse};
 use crate::state::objects::commit::{check_attributes, check_content};
 use crate::state::objects::list::{Cursor, PAGE_BYTES};
@@ -37,7 +36,7 @@ const SMALL_PART_BYTES: u64 = 5 << 20;
 const FACTS_BYTES_PER_EXTENT: usize = 1 << 10;
 
 /// Value of a row in `open_uploads` that listings skip.
-const HIDDEN: &[u8] = b"h";
+pub(super) const HIDDEN: &[u8] = b"h";
 
 /// The upload that a request names.
 struct UploadRequest<'a> {
@@ -119,6 +118,7 @@ impl MetaState {
             quota_objects: self.has_bounds().into(),
             extents: 0,
             is_aborted: false,
+            payer: tx.payer,
         };
         tx.put(t::UPLOADS, t::command_key(id), &row);
         let hidden = if create.is_hidden { HIDDEN } else { b"" };
@@ -178,6 +178,7 @@ impl MetaState {
             modified_ms: tx.now.as_millis(),
             s3: rechecks::stored(commit.s3.clone()),
             extents,
+            payer: tx.payer,
         };
         tx.put(t::PARTS, part_key, &row);
         Ok(Outcome::CommitObject(wire::CommitObjectReply {
@@ -234,6 +235,7 @@ impl MetaState {
             if tx.now.since(Timestamp::from_millis(modified_ms)) > Duration::from_millis(COMPLETED_MS) {
                 return Err(missing(id));
             }
+            tx.is_repeat = true;
             return Ok(Outcome::CompleteUpload(completed));
         }
         let bucket = BucketId(upload.bucket);
@@ -286,21 +288,11 @@ impl MetaState {
             user_metadata: BTreeMap::new(),
             quota_objects: 0,
             extents: 0,
+            payer: tx.payer,
             ..upload
         };
         tx.put(t::UPLOADS, t::command_key(id), &kept);
         Ok(Outcome::CompleteUpload(completed))
-    }
-
-    /// Whether the action completes an upload that an earlier command has completed.
-    pub(crate) fn repeats_a_completion(&self, tx: &Tx<'_>, action: &Action) -> Result<bool> {
-        let Action::CompleteUpload(complete) = action else { return Ok(false) };
-        match find(self, &tx.view(), &asked!(complete)) {
-            Ok((_, upload)) => Ok(upload.completed.is_some()),
-            // The handler finds this refusal, too, unless it has an earlier one.
-            Err(Error::Refused(_)) => Ok(false),
-            Err(error) => Err(error),
-        }
     }
 
     pub(crate) fn abort_upload(&mut self, tx: &mut Tx<'_>, abort: wire::AbortUpload) -> Result<Outcome> {
@@ -566,16 +558,46 @@ pub fn list_uploads(
             rows.push(row);
         }
     }
-    let more = rows.len() > limit;
-    rows.truncate(limit);
-    let upload = |(key, _): (Bytes, Bytes)| {
-        let (key, id) = t::open_upload_of(&key)?;
-        Ok(wire::Upload { id: id.to_wire(), key })
-    };
-    Ok(wire::ListUploadsReply {
-        uploads: rows.into_iter().map(upload).collect::<Result<_, StorageError>>()?,
-        more,
-    })
+    let mut reply = wire::ListUploadsReply::default();
+    let mut parts_read = 0;
+    for (key, value) in &rows {
+        if reply.uploads.len() == limit || parts_read >= PARTS_MAX {
+            reply.more = true;
+            break;
+        }
+        let (key, id) = t::open_upload_of(key)?;
+        let details = if list.with_details { Some(details(kv, id, value == HIDDEN)?) } else { None };
+        parts_read += details.map_or(0, |details| details.parts);
+        reply.uploads.push(wire::Upload { id: id.to_wire(), key, details });
+    }
+    Ok(reply)
+}
+
+/// The kind of an open upload, and the sums over its parts.
+pub(super) fn details(
+    kv: &dyn KvRead,
+    id: CommandId,
+    is_hidden: bool,
+) -> Result<wire::UploadDetails, StorageError> {
+    let mut details = wire::UploadDetails { changed_ms: id.made().as_millis(), ..Default::default() };
+    let mut has_tags = false;
+    for_each_row(kv, t::PARTS, t::rows_of_id(&id.to_bytes()), |_, value| {
+        let part: wire::PartRow = decode(t::PARTS, value)?;
+        details.parts += 1;
+        details.bytes = details.bytes.saturating_add(part.size);
+        details.changed_ms = details.changed_ms.max(part.modified_ms);
+        has_tags |= part.s3.is_some();
+        Ok(())
+    })?;
+    // Another process can continue an upload only by the tags of its parts, which a slow put does not write.
+    details.set_kind(if !is_hidden {
+        wire::UploadKind::Multipart
+    } else if id.is_of_long_put() && details.parts > 0 && !has_tags {
+        wire::UploadKind::SlowPut
+    } else {
+        wire::UploadKind::Resumable
+    });
+    Ok(details)
 }
 
 /// A page of the parts of an upload.

@@ -23,7 +23,7 @@ mod events;
 mod files;
 mod manage;
 mod roster;
-mod rows;
+pub(super) mod rows;
 mod sessions;
 mod usage;
 mod views;

@@ -40,6 +40,16 @@ pub(super) fn samples(tenant: &str) -> KeyRange {
     KeyRange::prefix(&t::tenant_key("usage", &[tenant.as_bytes(), &[0]]))
 }
 
+/// The rows whose keys name the tenant.
+pub(in crate::state) fn of_tenant(tenant: &str) -> [KeyRange; 3] {
+    let roster = roster(tenant);
+    [
+        KeyRange { start: roster.to_vec(), end: Some([&roster[..], &[0]].concat()) },
+        events(tenant),
+        samples(tenant),
+    ]
+}
+
 pub(super) fn session(session: &wire::PortalSession) -> Bytes {
     t::tenant_key("session", &[&session.issued_ms.to_be_bytes(), &session.token_hash])
 }

@@ -83,10 +83,13 @@ impl MetaState {
         rows::drop_old(tx, &rows::sessions(), Order::Ascending, |row: PortalSessionRow| {
             row.session.unwrap_or_default().issued_ms.saturating_add(kept_ms) < now_ms
         })?;
+        // A sign-in names no tenant. The first one of which the person is a member pays for the session and for the reply.
+        tx.payer = act.tenants.first().map_or(0, |tenant| self.payer_named(tenant));
         let row = PortalSessionRow {
             session: Some(session.clone()),
             tenants: act.tenants.clone(),
             began_ms: now_ms,
+            payer: tx.payer,
             ..Default::default()
         };
         tx.put(t::PORTAL, rows::session(session), &row);

@@ -107,11 +107,14 @@ impl MetaState {
         };
         usage.refusal_bytes += act.stored_bytes();
         self.put_audit_usage(tx, tenant, usage);
+        // A daemon reports the forbidden calls of several tenants in one command.
+        let payer_of_command = std::mem::replace(&mut tx.payer, self.payer_named(tenant));
         self.record(tx, actor, act)?;
         if usage.refusal_bytes >= REFUSAL_BYTES_PER_DAY {
             let detail = format!("further refusals of tenant {} are not recorded today", quoted(tenant));
             self.record(tx, None, Act::new("omit-refusals", detail))?;
         }
+        tx.payer = payer_of_command;
         Ok(())
     }
 

@@ -104,6 +104,7 @@ impl MetaState {
             detail: act.detail,
             refusal: act.refusal.to_owned(),
             previous: self.totals.audit_hash.clone(),
+            payer: tx.payer,
         };
         (self.totals.audit_newest, self.totals.audit_hash) = (record.number, proto::audit::hash(&record));
         tx.put(t::AUDIT, t::audit_key(record.number), &record);
@@ -171,7 +172,10 @@ pub fn list_audit(
 ) -> Result<wire::ListAuditReply> {
     let totals = state.totals();
     let range = t::whole_table().after(&t::audit_key(list.after.max(totals.audit_dropped)));
-    let rows = kv.scan(t::AUDIT, &range, Order::Ascending, PAGE)?.into_iter();
-    let records = rows.map(|(_, value)| decode(t::AUDIT, value)).collect::<Result<_, _>>()?;
+    let rows = kv.scan(t::AUDIT, &range, Order::Ascending, PAGE)?;
+    let mut records = Vec::new();
+    for (_, value) in rows {
+        records.push(wire::AuditRecord { payer: 0, ..decode(t::AUDIT, value)? });
+    }
     Ok(wire::ListAuditReply { records, newest: totals.audit_newest, newest_hash: totals.audit_hash.clone() })
 }

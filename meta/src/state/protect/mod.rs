@@ -145,7 +145,7 @@ impl MetaState {
             row.voters = voters;
         });
         tx.put(t::TOTALS, t::totals_key(), &self.totals);
-        Ok(())
+        self.settle_charges(&mut tx)
     }
 
     fn change_protection(&mut self, tx: &mut Tx<'_>, change: impl FnOnce(&mut wire::ProtectionRow)) {

@@ -2,12 +2,13 @@
 //!
 //! From level 3 on, each tenant has its own queue in the table `purges`, so one tenant can be held or purged without the others.
 //! Before, all tenants share the queue `deletions`. After the upgrade, its rows move to the new queues before anything is purged.
+//! From level 5 on, the leader names the tenants of each purge. So they take turns, and it can leave out one whose purge fails.
 //! A deleted version counts in the ledger of its tenant once it is in the new queue.
 
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError};
 use proto::limits::DELETE_KEYS_MAX;
-use proto::{ErrorCode, Identity, Timestamp, wire};
+use proto::{ErrorCode, Identity, Level, Timestamp, wire};
 use wire::OnFullDisks;
 use wire::outcome::Outcome;
 
@@ -22,6 +23,8 @@ use crate::state::{MetaState, Tx};
 
 /// The rows of a queue that one scan reads. An early purge takes them from one tenant at a time.
 const CHUNK: usize = 64;
+/// The most tenants that a purge names: one command has room for a chunk of each.
+pub const TENANTS_PER_PURGE: usize = DELETE_KEYS_MAX / CHUNK;
 
 /// The purge that the leader should propose next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +72,27 @@ impl MetaState {
         {
             return Ok(NextPurge::Due);
         }
-        Ok(self.first_to_purge_early().map_or(NextPurge::None, |ledger| NextPurge::IfFull(ledger.oldest_ms)))
+        Ok(self
+            .first_to_purge_early(&[])
+            .map_or(NextPurge::None, |ledger| NextPurge::IfFull(ledger.oldest_ms)))
+    }
+
+    /// The tenants with rows whose grace is over for a command that is proposed at `wall`, in the order of their names.
+    pub fn tenants_due(&self, wall: Timestamp) -> impl Iterator<Item = &str> {
+        self.ledgers()
+            .filter(move |ledger| self.is_due(ledger, ledger.oldest_ms, wall))
+            .map(|ledger| &*ledger.tenant)
+    }
+
+    /// The tenants whose deleted versions full disks may end early.
+    pub fn ledgers_to_purge_early(&self) -> impl Iterator<Item = &wire::Ledger> {
+        let is_allowed = self.safeguards().on_full_disks() != OnFullDisks::RefuseWrites;
+        self.ledgers().filter(move |it| is_allowed && it.deleted_versions > 0 && !self.is_held(&it.tenant))
+    }
+
+    /// Whether a purge may name its tenants.
+    pub fn purges_in_turns(&self) -> bool {
+        self.level() >= Level::PURGE_TURNS && self.are_ledgers_complete()
     }
 
     /// Whether the grace of a version is over for a command that is proposed at `wall`.
@@ -84,11 +107,27 @@ impl MetaState {
         ledger.row_bytes > 0 && (time_ms <= ledger.purge_until_ms || is_over())
     }
 
-    fn first_to_purge_early(&self) -> Option<&wire::Ledger> {
-        let is_allowed = self.safeguards().on_full_disks() != OnFullDisks::RefuseWrites;
+    /// The tenant with the oldest row, among the `named` ones if there are any.
+    fn first_to_purge_early(&self, named: &[String]) -> Option<&wire::Ledger> {
         let ledgers =
-            self.ledgers().filter(|it| is_allowed && it.deleted_versions > 0 && !self.is_held(&it.tenant));
+            self.ledgers_to_purge_early().filter(|it| named.is_empty() || named.contains(&it.tenant));
         ledgers.min_by_key(|ledger| ledger.oldest_ms)
+    }
+
+    /// The next tenant with a row whose grace is over. The `named` ones take turns, and `turn` counts these.
+    fn next_due(&self, named: &[String], turn: &mut usize, now: Timestamp) -> Option<&wire::Ledger> {
+        let is_due = |ledger: &&wire::Ledger| self.is_due(ledger, ledger.oldest_ms, now);
+        if named.is_empty() {
+            return self.ledgers().filter(is_due).min_by_key(|ledger| ledger.oldest_ms);
+        }
+        for _ in named {
+            let tenant = &named[*turn % named.len()];
+            *turn += 1;
+            if let Some(ledger) = self.ledger(tenant).filter(is_due) {
+                return Some(ledger);
+            }
+        }
+        None
     }
 
     /// The latest time at which space was short, if more than the leader alone says so.
@@ -108,11 +147,14 @@ impl MetaState {
         if full_ms.is_none() && !purge.full.is_empty() {
             return Err(invalid("there is no proof that space is short"));
         }
+        if purge.tenants.len() > TENANTS_PER_PURGE {
+            return Err(invalid(format!("a purge names at most {TENANTS_PER_PURGE} tenants")));
+        }
         let mut purged = Purged::default();
         if !self.has_ledgers() {
             self.purge_shared_queue(tx, full_ms, &mut purged)?;
         } else if self.are_ledgers_complete() {
-            self.purge_tenants(tx, full_ms, &mut purged)?;
+            self.purge_tenants(tx, &purge.tenants, full_ms, &mut purged)?;
         } else {
             self.split_shared_queue(tx)?;
         }
@@ -128,13 +170,21 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    /// Takes the tenant with the oldest row first, so that no tenant waits for the backlog of another.
-    fn purge_tenants(&mut self, tx: &mut Tx<'_>, full_ms: Option<u64>, purged: &mut Purged) -> Result<()> {
+    /// Purges a chunk of one tenant after another. Rows whose grace is over come first, and then the oldest ones if disks are full.
+    fn purge_tenants(
+        &mut self,
+        tx: &mut Tx<'_>,
+        named: &[String],
+        full_ms: Option<u64>,
+        purged: &mut Purged,
+    ) -> Result<()> {
+        let mut turn = 0;
         while purged.has_room() && !self.is_spent(tx) {
-            let due = self.ledgers().filter(|ledger| self.is_due(ledger, ledger.oldest_ms, tx.now));
-            let due = due.min_by_key(|ledger| ledger.oldest_ms).map(|ledger| (ledger, None));
+            let due = self.next_due(named, &mut turn, tx.now).map(|ledger| (ledger, None));
             let early = || {
-                self.first_to_purge_early().filter(|it| full_ms >= Some(it.oldest_ms)).map(|it| (it, full_ms))
+                self.first_to_purge_early(named)
+                    .filter(|it| full_ms >= Some(it.oldest_ms))
+                    .map(|it| (it, full_ms))
             };
             let Some((ledger, full_ms)) = due.or_else(early) else { break };
             self.purge_tenant(tx, &ledger.clone(), full_ms, purged)?;

@@ -66,13 +66,15 @@ impl MetaState {
             })?;
         }
         for (id, changes) in changes {
+            let payer = self.buckets.get(&BucketId(id)).map_or(0, |bucket| self.payer(bucket.tenant));
             let Some(bucket) = self.buckets.get_mut(&BucketId(id)).filter(|it| it.clearing.is_none()) else {
                 continue;
             };
             let feed = bucket.feed.get_or_insert_default();
             for (name, difference) in changes.into_iter().filter(|(_, sum)| *sum != Digest::default()) {
                 feed.position = feed.position.saturating_add(1);
-                tx.put(t::FEED, keys::feed(self.sites.source.period, id, feed.position), &name);
+                let row = wire::FeedRow { key: name.key.clone(), version: name.version, payer };
+                tx.put(t::FEED, keys::feed(self.sites.source.period, id, feed.position), &row);
                 if is_summed(feed, &name) {
                     feed.digest = (Digest::from_wire(&feed.digest) + difference).to_wire();
                 }
@@ -96,7 +98,8 @@ impl MetaState {
             if names.len() < limit && kv.get(t::FEED, &next)?.is_some() {
                 let range = keys::between(&next, &keys::feed(period, bucket, u64::MAX));
                 for (_, value) in kv.scan(t::FEED, &range, Order::Ascending, limit - names.len())? {
-                    names.push(decode(t::FEED, value)?);
+                    let wire::FeedRow { key, version, .. } = decode(t::FEED, value)?;
+                    names.push(RowName { key, version, point: 0 });
                 }
             }
         }

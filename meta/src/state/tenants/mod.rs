@@ -1,6 +1,7 @@
 //! Tenants and buckets.
 
 pub mod access_keys;
+pub mod charges;
 pub(crate) mod identity;
 mod list;
 pub mod public;

@@ -29,6 +29,8 @@ pub(crate) struct Usage {
     pub(crate) bytes: u64,
     /// Open uploads and their small parts.
     pub(crate) upload_objects: u64,
+    /// The part of `bytes` that is in open uploads.
+    pub(crate) upload_bytes: u64,
 }
 
 impl Usage {
@@ -38,16 +40,17 @@ impl Usage {
             objects: bucket.objects.saturating_add(bucket.older_versions),
             bytes,
             upload_objects: bucket.upload_objects,
+            upload_bytes: bucket.upload_bytes,
         }
     }
 
     pub(crate) fn object(bytes: u64) -> Self {
-        Self { objects: 1, bytes, upload_objects: 0 }
+        Self { objects: 1, bytes, ..Self::default() }
     }
 
     /// A part of an upload is not an object yet.
     pub(crate) fn part(bytes: u64) -> Self {
-        Self { objects: 0, bytes, upload_objects: 0 }
+        Self { objects: 0, bytes, ..Self::default() }
     }
 
     #[must_use]
@@ -56,6 +59,7 @@ impl Usage {
             objects: self.objects.saturating_add(other.objects),
             bytes: self.bytes.saturating_add(other.bytes),
             upload_objects: self.upload_objects.saturating_add(other.upload_objects),
+            upload_bytes: self.upload_bytes.saturating_add(other.upload_bytes),
         }
     }
 
@@ -64,6 +68,7 @@ impl Usage {
             objects: self.objects.saturating_sub(other.objects),
             bytes: self.bytes.saturating_sub(other.bytes),
             upload_objects: self.upload_objects.saturating_sub(other.upload_objects),
+            upload_bytes: self.upload_bytes.saturating_sub(other.upload_bytes),
         }
     }
 }
@@ -170,12 +175,12 @@ impl MetaState {
             if comes.bytes > goes.bytes
                 && let Some(limit) = quota.bytes.filter(|limit| after.bytes > *limit)
             {
-                return Err(exceeded(&name, &ByteSize(used.bytes), &ByteSize(limit)));
+                return Err(exceeded(&name, &ByteSize(used.bytes), &ByteSize(limit), used.upload_bytes));
             }
             if comes.objects > goes.objects
                 && let Some(limit) = quota.objects.filter(|limit| after.objects > *limit)
             {
-                return Err(exceeded(&name, &format!("{} objects", used.objects), &limit));
+                return Err(exceeded(&name, &format!("{} objects", used.objects), &limit, 0));
             }
         }
         Ok(())
@@ -221,11 +226,21 @@ impl MetaState {
     }
 }
 
-fn exceeded(name: &str, used: &dyn std::fmt::Display, limit: &dyn std::fmt::Display) -> Error {
-    let sentence = format!(
-        "the quota of {name} has no room for it: {used} of {limit} are in use; delete objects and their older versions, or ask an \
-         operator for a larger quota"
-    );
+fn exceeded(
+    name: &str,
+    used: &dyn std::fmt::Display,
+    limit: &dyn std::fmt::Display,
+    upload_bytes: u64,
+) -> Error {
+    let mut sentence = format!("the quota of {name} has no room for it: {used} of {limit} are in use");
+    // A listing of the objects does not show these bytes, and a listing of S3's uploads may not show them either.
+    if upload_bytes > 0 {
+        sentence += &format!(
+            ", {} of them by unfinished uploads, which `clusterctl upload ls` shows and `clusterctl upload abort` removes",
+            ByteSize(upload_bytes)
+        );
+    }
+    sentence += "; delete objects and their older versions, or ask an operator for a larger quota";
     refuse(ErrorCode::QuotaExceeded, sentence)
 }
 

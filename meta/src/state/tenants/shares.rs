@@ -1,30 +1,60 @@
-//! Estimates the space that the rows of each tenant take in the store.
+//! The space that the rows of each tenant take in the store.
 //!
-//! Most keys begin with their bucket or tenant, and the store knows the size of a range. So no command counts anything, and the
-//! estimate covers the data of every level. It differs a little between servers, so `apply` must not use it.
+//! Most keys begin with their bucket or tenant, and the store knows the size of a range. The other rows are
+//! [charged](super::charges) to their tenant from level 5 on, and estimated if they are older. The sizes of ranges differ a little
+//! between servers, so `apply` must not use the shares.
 
 use std::collections::BTreeMap;
 
 use env::{KeyRange, Kv, Order, StorageError, Table};
 use proto::limits::INLINE_BYTES_MAX;
+use proto::prost::Message;
+use proto::{TenantId, wire};
 
 use super::quota::Usage;
-use crate::state::MetaState;
 use crate::state::db::tables as t;
+use crate::state::{MetaState, portal};
 
-const BY_BUCKET: [Table; 5] = [t::BUCKETS, t::BUCKET_SETTINGS, t::OBJECTS, t::VERSIONS, t::NULLS];
-const BY_TENANT: [Table; 8] =
-    [t::DELETED, t::PURGES, t::HISTORY, t::ACTIVITY, t::COPIES, t::POINTS, t::DEPARTURES, t::ARRIVALS];
+const BY_BUCKET: [Table; 6] =
+    [t::BUCKETS, t::BUCKET_SETTINGS, t::OBJECTS, t::VERSIONS, t::NULLS, t::OPEN_UPLOADS];
+const BY_TENANT: [Table; 9] = [
+    t::LEDGERS,
+    t::DELETED,
+    t::PURGES,
+    t::HISTORY,
+    t::ACTIVITY,
+    t::COPIES,
+    t::POINTS,
+    t::DEPARTURES,
+    t::ARRIVALS,
+];
 /// This many open uploads of a bucket stand for all of them.
 const UPLOADS_SAMPLED: usize = 32;
 
 /// The bytes of rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shares {
-    /// Includes the rows of no tenant, such as the audit log and the outcomes of commands.
+    /// Includes the rows of no tenant, such as the cluster map and the operators' records in the audit log.
     pub total: u64,
     /// Includes deleted tenants that still have a ledger.
-    pub tenants: BTreeMap<String, u64>,
+    pub tenants: BTreeMap<String, Share>,
+}
+
+/// The rows of one tenant.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Share {
+    /// All their bytes.
+    pub bytes: u64,
+    /// The parts of `bytes` that are counted exactly.
+    pub charges: wire::Charges,
+}
+
+/// The bytes of a tenant's rows without its charges.
+#[derive(Default)]
+struct Measured {
+    keyed: u64,
+    /// An estimate of the open uploads, which includes those from before level 5.
+    uploads: u64,
 }
 
 impl Shares {
@@ -34,30 +64,52 @@ impl Shares {
     ///
     /// Those of the store.
     pub fn measure(state: &MetaState, kv: &impl Kv) -> Result<Self, StorageError> {
+        let mut measured = of_buckets(state, kv)?;
+        for key in state.access_keys.values() {
+            if let Some(tenant) = state.tenants.get(&key.tenant) {
+                let bytes = t::access_key(&key.id).len() + key.encoded_len();
+                measured.entry(tenant.id).or_default().keyed += bytes as u64;
+            }
+        }
         let mut tenants = BTreeMap::new();
         let deleted = state.ledgers.keys().filter(|name| !state.tenants.contains_key(*name));
         for name in state.tenants.keys().chain(deleted) {
-            tenants.insert(
-                name.clone(),
-                bytes_of(kv, &BY_TENANT, &KeyRange::prefix(&t::tenant_key(name, &[])))?,
-            );
+            let mut share = Share::default();
+            share.bytes += bytes_of(kv, &BY_TENANT, &KeyRange::prefix(&t::tenant_key(name, &[])))?;
+            for range in portal::rows::of_tenant(name) {
+                share.bytes += kv.bytes_of(t::PORTAL, &range)?;
+            }
+            if let Some(row) = state.tenants.get(name) {
+                let Measured { keyed, uploads } = measured.remove(&row.id).unwrap_or_default();
+                share.charges = state.charges(TenantId(row.id));
+                share.bytes +=
+                    keyed + share.charges.bytes() + uploads.saturating_sub(share.charges.upload_bytes);
+            }
+            tenants.insert(name.clone(), share);
         }
-        let names: BTreeMap<u32, &String> = state.tenants.values().map(|row| (row.id, &row.name)).collect();
-        let extent_bytes = bytes_of(kv, &[t::EXTENTS, t::CONTENTS], &t::whole_table())?;
-        let bytes_per_extent = extent_bytes.checked_div(state.totals.extents).unwrap_or(0);
-        for bucket in state.buckets.values() {
-            let Some(share) = names.get(&bucket.tenant).and_then(|name| tenants.get_mut(*name)) else {
-                continue;
-            };
-            // The key of an extent names no owner. Most objects have one extent, unless they lie in their rows.
-            let usage = Usage::of(bucket);
-            let extents = usage.objects.min(usage.bytes / INLINE_BYTES_MAX as u64).min(state.totals.extents);
-            let rows = t::rows_of(bucket.id);
-            *share +=
-                bytes_of(kv, &BY_BUCKET, &rows)? + upload_bytes(kv, &rows)? + extents * bytes_per_extent;
-        }
-        Ok(Self { total: bytes_of(kv, &t::ALL, &t::whole_table())?, tenants })
+        // The store compresses rows, and charges count them whole.
+        let of_tenants = tenants.values().map(|share| share.bytes).sum();
+        Ok(Self { total: bytes_of(kv, &t::ALL, &t::whole_table())?.max(of_tenants), tenants })
     }
+}
+
+/// The rows of all buckets, by the id of their tenant.
+fn of_buckets(state: &MetaState, kv: &impl Kv) -> Result<BTreeMap<u32, Measured>, StorageError> {
+    // The charged extents have their payers. The others are spread over the objects, since their keys name no owner.
+    let charged: u64 = state.accounts.values().map(|charges| charges.extent_bytes).sum();
+    let extent_bytes = bytes_of(kv, &[t::EXTENTS, t::CONTENTS], &t::whole_table())?.saturating_sub(charged);
+    let bytes_per_extent = extent_bytes.checked_div(state.totals.extents).unwrap_or(0);
+    let mut tenants: BTreeMap<u32, Measured> = BTreeMap::new();
+    for bucket in state.buckets.values() {
+        let (measured, rows) = (tenants.entry(bucket.tenant).or_default(), t::rows_of(bucket.id));
+        measured.keyed += bytes_of(kv, &BY_BUCKET, &rows)?;
+        measured.uploads += upload_bytes(kv, &rows)?;
+        // Most objects have one extent, unless they lie in their rows.
+        let usage = Usage::of(bucket);
+        let extents = usage.objects.min(usage.bytes / INLINE_BYTES_MAX as u64).min(state.totals.extents);
+        measured.keyed += extents * bytes_per_extent;
+    }
+    Ok(tenants)
 }
 
 fn bytes_of(kv: &impl Kv, tables: &[Table], range: &KeyRange) -> Result<u64, StorageError> {
@@ -77,8 +129,7 @@ fn upload_bytes(kv: &impl Kv, bucket: &KeyRange) -> Result<u64, StorageError> {
         row_bytes += kv.bytes_of(t::PARTS, &t::rows_of_id(&upload.to_bytes()))?;
     }
     if sample.len() < UPLOADS_SAMPLED {
-        return Ok(key_bytes + row_bytes);
+        return Ok(row_bytes);
     }
-    Ok((key_bytes + row_bytes).saturating_mul(kv.bytes_of(t::OPEN_UPLOADS, bucket)?.max(key_bytes))
-        / key_bytes)
+    Ok(row_bytes.saturating_mul(kv.bytes_of(t::OPEN_UPLOADS, bucket)?.max(key_bytes)) / key_bytes)
 }

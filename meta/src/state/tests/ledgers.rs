@@ -178,7 +178,10 @@ fn a_frozen_tenant_loses_no_version() {
     ] {
         assert_eq!(cluster.send("operator/alice", action), Some(ErrorCode::Locked));
     }
-    cluster.done(Action::Purge(wire::Purge { full: testimonies(&["node/1"], cluster.now_ms) }));
+    cluster.done(Action::Purge(wire::Purge {
+        full: testimonies(&["node/1"], cluster.now_ms),
+        tenants: Vec::new(),
+    }));
     let order =
         cluster.request(Change::PurgeDeleted(message!(PurgeDeleted, tenant: "t", until_ms: START_MS)));
     assert_eq!(
@@ -207,7 +210,10 @@ fn only_operators_end_a_grace_where_writes_are_refused() {
     let next = |it: &Cluster| it.state.next_purge(&it.pending.over(&it.kv), Timestamp::ZERO).unwrap();
     assert_eq!(next(&cluster), NextPurge::IfFull(START_MS), "an upgraded cluster purges early");
     cluster.ask_for(Change::OnFullDisks(OnFullDisks::RefuseWrites.into()));
-    cluster.done(Action::Purge(wire::Purge { full: testimonies(&["node/1"], cluster.now_ms) }));
+    cluster.done(Action::Purge(wire::Purge {
+        full: testimonies(&["node/1"], cluster.now_ms),
+        tenants: Vec::new(),
+    }));
     assert!(next(&cluster) == NextPurge::None && cluster.needs(&first));
 
     let action = Some(Action::CommitObject(cluster.inline("c", b"")));

@@ -179,7 +179,7 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             BeginProtection => wire::BeginProtection::default(),
             Tick => wire::Tick {},
             WitnessTime => wire::WitnessTime { clocks: testimonies(&["meta/3", "meta/3"], FUTURE_MS), elapsed_ms: u64::MAX },
-            Purge => wire::Purge { full: self.pick(&[Vec::new(), testimonies(&["node/1"], self.cluster.now_ms)]) },
+            Purge => wire::Purge { full: self.pick(&[Vec::new(), testimonies(&["node/1"], self.cluster.now_ms)]), tenants: Vec::new() },
             RejectChange => wire::RejectChange { number: task },
             AddMember => message!(AddMember, id: 4_u64, address: "meta4:7000"),
             RemoveMember => wire::RemoveMember { id: 1 },

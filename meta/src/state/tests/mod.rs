@@ -11,6 +11,7 @@ macro_rules! message {
 mod allowances;
 mod bounds;
 mod can_stop;
+mod charges;
 mod clocks;
 mod commands;
 mod edges;

@@ -12,7 +12,7 @@ use crate::state::portal::read_portal;
 
 const FREEZE: Call = Call::Freeze(PortalEmpty {});
 
-fn act(session: &PortalSession, call: Call) -> PortalAct {
+pub(super) fn act(session: &PortalSession, call: Call) -> PortalAct {
     message!(PortalAct, session: session, request: message!(PortalRequest, tenant: "t", call: call))
 }
 
@@ -22,19 +22,19 @@ impl Cluster {
         self.done(Action::ManagePortal(message!(ManagePortal, command_id: id, tenant: "t", order: order)));
     }
 
-    fn problem(&mut self, act: PortalAct) -> Option<Problem> {
+    pub(super) fn problem(&mut self, act: PortalAct) -> Option<Problem> {
         let act = PortalAct { command_id: self.command_id(), ..act };
         let Outcome::PortalAct(reply) = self.done(Action::PortalAct(act)) else { panic!("another outcome") };
         reply.refusal.map(|refusal| refusal.problem())
     }
 
-    fn new_session(&mut self, name: &str) -> PortalSession {
+    pub(super) fn new_session(&mut self, name: &str) -> PortalSession {
         let account = message!(PortalAccount, issuer: "https://id.example.org", subject: name);
         let (hash, now_ms) = (self.random().to_be_bytes().repeat(2), self.now_ms);
         message!(PortalSession, account: account, token_hash: hash, issued_ms: now_ms, expires_ms: now_ms + TICKET_MS, has_second_factor: true)
     }
 
-    fn begin(&mut self, session: &PortalSession, invitation: Option<&str>) -> Option<Problem> {
+    pub(super) fn begin(&mut self, session: &PortalSession, invitation: Option<&str>) -> Option<Problem> {
         // The role in this row must not count.
         let joins =
             invitation.map(|id| message!(PortalMember, id: id, tenant: "t", role: PortalRole::Administrator));
@@ -52,7 +52,7 @@ impl Cluster {
         ));
     }
 
-    fn new_member(&mut self, name: &str, role: PortalRole) -> PortalSession {
+    pub(super) fn new_member(&mut self, name: &str, role: PortalRole) -> PortalSession {
         self.invite(name, role);
         let session = self.new_session(name);
         assert_eq!(self.begin(&session, Some(name)), None);

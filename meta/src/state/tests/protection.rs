@@ -192,7 +192,9 @@ fn an_early_purge_needs_a_second_witness() {
     let mut cluster = Cluster::protected();
     let extent = cluster.store("a", 100_000);
     cluster.remove("a");
-    let purge = |signer, time_ms| Action::Purge(wire::Purge { full: testimonies(&[signer], time_ms) });
+    let purge = |signer, time_ms| {
+        Action::Purge(wire::Purge { full: testimonies(&[signer], time_ms), tenants: Vec::new() })
+    };
     cluster.refused(purge("meta/1", START_MS), ErrorCode::InvalidRequest, "no proof");
     cluster.done(purge("node/1", START_MS - 1));
     assert!(cluster.needs(&extent), "the testimony is older than the deletion");
