@@ -15,6 +15,7 @@ mod import;
 mod incident;
 mod keys;
 mod maintenance;
+mod many;
 mod names;
 mod new_file;
 mod node_limits;

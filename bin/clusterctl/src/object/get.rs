@@ -16,9 +16,9 @@ use serde_json::json;
 
 use super::Path;
 use super::attributes::Attributes;
-use super::many::{Outcome, Tally};
 use super::target::{FileTarget, file_for};
 use super::tree::below;
+use crate::many::{Outcome, Tally};
 use crate::output::{count, note, size, write};
 use crate::progress::bar;
 use crate::{Session, code_of};

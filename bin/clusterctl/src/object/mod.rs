@@ -4,7 +4,6 @@ mod attributes;
 mod explain;
 mod get;
 mod list;
-mod many;
 mod put;
 mod remove;
 mod source;

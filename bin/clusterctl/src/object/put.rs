@@ -16,10 +16,10 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::Path;
-use super::many::{Outcome, Tally};
 use super::source::{Change, FileSource, Input};
 use super::tree::{EMPTY_DIRECTORY, LeftOut, Tree, TreeFile, UNFINISHED_COPY};
 use crate::Session;
+use crate::many::{Outcome, Tally};
 use crate::output::{Format, count, note, size};
 use crate::progress::bar;
 

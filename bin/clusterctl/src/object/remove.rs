@@ -10,8 +10,8 @@ use proto::{ObjectKey, Timestamp, Version, printable};
 use serde_json::{Value, json};
 
 use super::Path;
-use super::many::{Outcome, Tally};
 use crate::Session;
+use crate::many::{Outcome, Tally};
 use crate::output::{Format, count, note, size};
 use crate::progress::{counter, spinner};
 use crate::question::ask;

@@ -17,23 +17,23 @@ use crate::output::{Format, count, line, note};
 const HOPELESS: u32 = 16;
 
 /// The result of all successful operations.
-pub(super) struct Outcome<'a> {
+pub(crate) struct Outcome<'a> {
     /// The result as JSON.
-    pub(super) value: Value,
+    pub(crate) value: Value,
     /// The result as text.
-    pub(super) text: String,
+    pub(crate) text: String,
     /// Number of successful operations.
-    pub(super) done: u64,
+    pub(crate) done: u64,
     /// The kind of the items: `file`.
-    pub(super) noun: &'a str,
+    pub(crate) noun: &'a str,
     /// The completed operation: `stored`.
-    pub(super) verb: &'a str,
+    pub(crate) verb: &'a str,
     /// A further problem.
-    pub(super) problem: Option<String>,
+    pub(crate) problem: Option<String>,
 }
 
 /// The failures, and the number of items that were not tried.
-pub(super) struct Tally {
+pub(crate) struct Tally {
     bar: ProgressBar,
     failures: Vec<Failure>,
     cluster_failures_in_a_row: u32,
@@ -49,7 +49,7 @@ struct Failure {
 
 impl Tally {
     /// Creates an empty tally. Failures are printed above `bar`.
-    pub(super) fn new(bar: ProgressBar) -> Self {
+    pub(crate) fn new(bar: ProgressBar) -> Self {
         Self { bar, failures: Vec::new(), cluster_failures_in_a_row: 0, not_tried: 0 }
     }
 
@@ -59,7 +59,7 @@ impl Tally {
     /// # Errors
     ///
     /// An error that all items would get: there is no such bucket, or access is forbidden.
-    pub(super) async fn run<I, T, F>(
+    pub(crate) async fn run<I, T, F>(
         &mut self,
         jobs: u32,
         items: impl IntoIterator<Item = I>,
@@ -116,36 +116,36 @@ impl Tally {
     }
 
     /// Prints a failure, and counts it.
-    pub(super) fn fail(&mut self, name: String, error: &anyhow::Error) {
+    pub(crate) fn fail(&mut self, name: String, error: &anyhow::Error) {
         let text = with_causes(error.as_ref());
         self.bar.suspend(|| note(&format!("clusterctl: {name}: {text}")));
         self.failures.push(Failure { name, error: text, code: code_of(error) });
     }
 
     /// Ends the tally: `done` of `all` items succeeded. If the work ended early, the rest counts as not tried.
-    pub(super) fn expect_all(&mut self, all: u64, done: u64) {
+    pub(crate) fn expect_all(&mut self, all: u64, done: u64) {
         if self.is_hopeless() {
             self.not_tried = all.saturating_sub(done + self.failed());
         }
     }
 
     /// The progress bar.
-    pub(super) fn bar(&self) -> &ProgressBar {
+    pub(crate) fn bar(&self) -> &ProgressBar {
         &self.bar
     }
 
     /// Whether the cluster has stopped answering.
-    pub(super) fn is_hopeless(&self) -> bool {
+    pub(crate) fn is_hopeless(&self) -> bool {
         self.cluster_failures_in_a_row >= HOPELESS
     }
 
     /// Number of failures.
-    pub(super) fn failed(&self) -> u64 {
+    pub(crate) fn failed(&self) -> u64 {
         self.failures.len() as u64
     }
 
     /// Prints the result. The exit status is 1 if an item failed; then the message says how many of how many.
-    pub(super) fn report(&self, format: Format, outcome: Outcome<'_>) -> ExitCode {
+    pub(crate) fn report(&self, format: Format, outcome: Outcome<'_>) -> ExitCode {
         let error = self.error(&outcome);
         let mut value = outcome.value;
         if format == Format::Json {
