@@ -44,8 +44,8 @@ pub(crate) struct Tx<'a> {
     pub(crate) extension: Option<(String, u64)>,
     /// The id of the tenant that is [charged](crate::state::tenants::charges) for new rows, or 0.
     pub(crate) payer: u32,
-    /// The handler has answered from the rows of an earlier command, and changed nothing.
-    pub(crate) is_repeat: bool,
+    /// The handler has answered from the rows of earlier commands, and changed nothing. A repeat gets the same answer from them.
+    pub(crate) needs_no_stored_reply: bool,
     /// The number of rows that the command has written or removed, in any table.
     pub(crate) rows_written: u64,
     /// The bytes of their keys and values.
@@ -84,7 +84,7 @@ impl<'a> Tx<'a> {
             work: 0,
             extension: None,
             payer: 0,
-            is_repeat: false,
+            needs_no_stored_reply: false,
             rows_written: 0,
             bytes_written: 0,
         }

@@ -29,13 +29,17 @@ impl MetaState {
         let (Some(session), Some(request)) = (&act.session, &act.request) else {
             return Err(invalid("the command has no session, or no request"));
         };
+        let rows_before = tx.rows_written;
         let done = match &request.call {
             Some(Call::SignIn(_)) => self.sign_in(tx, session, &act),
             Some(Call::SignOut(_)) => self.sign_out(tx, session),
             Some(call) => self.act_of_member(tx, session, request, call, &act),
             None => return Err(invalid("the request has no call")),
         };
-        Ok(Outcome::PortalAct(wire::PortalActReply { refusal: settled(done)?.err() }))
+        let refusal = settled(done)?.err();
+        // No tenant could pay for the stored refusal of a person who is no member. Like other refusals, it has changed nothing.
+        tx.needs_no_stored_reply = refusal.is_some() && tx.rows_written == rows_before;
+        Ok(Outcome::PortalAct(wire::PortalActReply { refusal }))
     }
 
     /// Admits the act, carries it out, and records it or its refusal.

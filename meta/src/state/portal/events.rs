@@ -73,6 +73,8 @@ impl MetaState {
             Some(problem) => Act::new("portal", text).refused(problem.code()),
             None => Act::new("portal", text),
         };
+        // A sign-in and a sign-out name no tenant, and have a record for each tenant of the person.
+        tx.payer = self.payer_named(&roster.tenant);
         self.record(tx, tx.caller.clone(), record)?;
         let sender = tx.caller.clone().filter(|_| member.is_none());
         let event = PortalEvent {

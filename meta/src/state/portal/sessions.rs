@@ -105,6 +105,8 @@ impl MetaState {
                 self.record_in_portal(tx, &mut roster, Some(&member), Entry::new("sign-out", "", ""))?;
             }
         }
+        // The payer of the session also pays for the reply.
+        tx.payer = row.payer;
         tx.put(t::PORTAL, rows::session(session), &PortalSessionRow { has_ended: true, ..row });
         Ok(())
     }

@@ -70,7 +70,10 @@ impl MetaState {
             }
             tx.delete(t::ACTIVITY, key);
             if row.count > 0 {
+                // A tick names no tenant, and records the counts of several.
+                let payer_of_command = std::mem::replace(&mut tx.payer, self.payer_named(&row.tenant));
                 self.record(tx, row.caller.clone(), Act::new("extend-locks", detail(&row)))?;
+                tx.payer = payer_of_command;
             }
         }
         Ok(())
