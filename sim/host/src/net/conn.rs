@@ -271,6 +271,7 @@ impl Conn {
             wakes.add_all(&mut end.acceptors.0);
             wakes.add_all(&mut end.openers.0);
             for stream in streams.values_mut() {
+                stream.pipes[side.index()].release_buffers();
                 wakes.add(stream.pipes[side.index()].writer.take());
                 wakes.add(stream.pipes[side.other().index()].reader.take());
             }

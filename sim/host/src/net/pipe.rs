@@ -221,6 +221,13 @@ impl Pipe {
         }
     }
 
+    /// The writer has lost the connection, and gets its buffers back. A reader that stands still may read the bytes later.
+    pub(super) fn release_buffers(&mut self) {
+        for piece in &mut self.pieces {
+            piece.bytes = Bytes::copy_from_slice(&piece.bytes);
+        }
+    }
+
     /// Returns true if the reader has not stopped or finished reading.
     pub(super) fn is_read(&self) -> bool {
         !self.reader_done
@@ -317,6 +324,17 @@ mod tests {
         assert_eq!(pipe.take(MS * 100, MS * 99, 9).0, Taken::Nothing(STALLED), "deaf from then on");
         assert_eq!(read(&mut pipe, 100), Taken::Bytes(bytes(2), 2));
         assert_eq!(read(&mut pipe, 100), Taken::End);
+    }
+
+    /// A pipe keeps the writer's buffer until the writer has lost the connection. The reader still gets the bytes.
+    #[test]
+    fn buffers_return_to_the_writer() {
+        let (mut pipe, buffer) = (Pipe::new(), bytes(10));
+        pipe.push(MS, MS, buffer.clone(), 10);
+        assert!(!buffer.is_unique());
+        pipe.release_buffers();
+        assert!(buffer.is_unique());
+        assert_eq!(read(&mut pipe, 1), Taken::Bytes(buffer, 10));
     }
 
     /// After a stop, unread data is discarded, and the writer notices the stop when it arrives.

@@ -73,7 +73,8 @@ impl Recorder {
     pub(crate) fn payload(&mut self, sent: Sent<'_>) {
         let at = (sent.connection, sent.stream);
         let Some((write, left)) = self.coming.get_mut(&at) else { return };
-        write.payload.push(sent.bytes.clone());
+        // The sender's buffer may count against its memory for as long as it lives.
+        write.payload.push(Bytes::copy_from_slice(sent.bytes));
         *left = left.saturating_sub(u64::try_from(sent.bytes.len()).unwrap_or(u64::MAX));
         if *left == 0
             && let Some((write, _)) = self.coming.remove(&at)
