@@ -12,6 +12,8 @@ use super::{State, made_ms};
 const NEVER: u64 = u64::MAX;
 /// One purge destroys all versions that are due, if the cluster has fewer deleted versions than this.
 const PURGED_AT_ONCE: usize = 500;
+/// The most tenants that one purge names.
+const PURGED_TENANTS_MAX: usize = 32;
 
 impl Version {
     pub(super) fn is_held(&self) -> bool {
@@ -150,6 +152,7 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// A purge that names tenants leaves the others alone.
     pub(super) fn purge(&mut self, purge: &wire::Purge) -> Ruled {
         self.needs_protection();
         let of_nodes = self.state.signed_times(&purge.full, "node/", |_| true).first().copied();
@@ -159,13 +162,16 @@ impl Step<'_> {
             InvalidRequest,
             "only the leader says that space is short",
         );
+        self.refuse_if(purge.tenants.len() > PURGED_TENANTS_MAX, InvalidRequest, "it names too many tenants");
         self.decide()?;
         let must_finish = !self.is_counting() && self.state.deleted.len() < PURGED_AT_ONCE;
         let state = &*self.state;
         let is_due = |tenant: &str, ms: u64| state.purge_ms(tenant, ms) <= state.retention_ms();
         let purges_early = state.safeguards().on_full_disks() != OnFullDisks::RefuseWrites;
         let may_go = |tenant: &str, ms: u64| {
-            is_due(tenant, ms) || purges_early && !state.is_stopped(tenant) && Some(ms) <= full_ms
+            let is_meant = purge.tenants.is_empty() || purge.tenants.iter().any(|named| named == tenant);
+            let may_go_early = purges_early && !state.is_stopped(tenant) && Some(ms) <= full_ms;
+            is_meant && (is_due(tenant, ms) || may_go_early)
         };
         let mut is_early = false;
         for (path, version) in &state.deleted {

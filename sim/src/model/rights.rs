@@ -9,11 +9,11 @@ use proto::{calls, wire};
 /// A viewer sees status, health, tasks and usage.
 const VIEWS: &str =
     "get-status get-map list-tasks list-tenants can-stop what-if get-upgrade node-info get-vault list-points";
-/// A writer puts under new keys, gets and lists.
-const ADDS: &str = "open-put write-shard commit-object copy-object create-upload complete-upload list-parts get-placement \
-    get-object read-shard list-objects list-versions list-buckets";
+/// A writer puts under new keys, aborts uploads, gets and lists.
+const ADDS: &str = "open-put write-shard commit-object copy-object create-upload complete-upload abort-upload list-parts \
+    get-placement get-object read-shard list-objects list-versions list-buckets";
 /// A tenant uses its buckets in all other ways, too.
-const USES: &str = "delete-object delete-objects set-object-tags abort-upload list-uploads create-bucket set-bucket \
+const USES: &str = "delete-object delete-objects set-object-tags list-uploads create-bucket set-bucket \
     delete-bucket set-lock set-bucket-lock set-object-access";
 const ONLY_GATEWAYS: &str = "get-objects get-access-key get-cors-rules get-public-bucket note-key-use report-sealing-keys portal-act read-portal";
 /// A gateway reads the wrapped keys of tenants, and makes their first ones.
@@ -23,6 +23,8 @@ const ONLY_NODES: &str =
 const ONLY_SERVERS: &str = "witness witness-disks raft-vote raft-append raft-snapshot raft-hand-over raft-join raft-offer \
     raft-file raft-try raft-read-index recode-extents";
 const ONLY_DAEMONS: &str = "note-calls";
+/// Gateways report their load as the daemons do.
+const LOADS: &str = "report-load";
 const REPAIRS: &str =
     "write-shard read-shard list-shards node-info get-placement list-group-extents trace-extent";
 /// Backups, drills and monitoring use the certificate of a metadata server.
@@ -65,10 +67,18 @@ pub(crate) fn may_send(identity: &str, call: &Call) -> bool {
         "viewer" => is_in(&[VIEWS]),
         "writer" => is_in(&[ADDS]) && tenant == own && !replaces,
         "tenant" => is_in(&[ADDS, USES]) && tenant == own && !bypasses && !sets_longest,
-        "gateway" => is_in(&[ADDS, USES, ENCRYPTS, ONLY_GATEWAYS]) && !sets_longest,
-        "node" => is_in(&[ONLY_NODES, ONLY_DAEMONS, REPAIRS]),
-        "meta" => is_in(&[ONLY_SERVERS, ONLY_DAEMONS, UPKEEP]),
-        _ => !is_in(&[ONLY_GATEWAYS, ONLY_NODES, ONLY_SERVERS, ONLY_DAEMONS, ONLY_READERS, ONLY_IMPORTERS]),
+        "gateway" => is_in(&[ADDS, USES, ENCRYPTS, ONLY_GATEWAYS, LOADS]) && !sets_longest,
+        "node" => is_in(&[ONLY_NODES, ONLY_DAEMONS, LOADS, REPAIRS]),
+        "meta" => is_in(&[ONLY_SERVERS, ONLY_DAEMONS, LOADS, UPKEEP]),
+        _ => !is_in(&[
+            ONLY_GATEWAYS,
+            ONLY_NODES,
+            ONLY_SERVERS,
+            ONLY_DAEMONS,
+            LOADS,
+            ONLY_READERS,
+            ONLY_IMPORTERS,
+        ]),
     }
 }
 
@@ -153,6 +163,7 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         {
             4
         }
+        A::Purge(purge) if !purge.tenants.is_empty() => 5,
         A::SetObjectAccess(_) => 4,
         A::SetBucket(set) if set.allows_public.is_some() || set.policy.is_some() || set.website.is_some() => {
             4

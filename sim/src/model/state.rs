@@ -299,6 +299,8 @@ impl State {
                 let row = Message::decode(value)?;
                 set(&mut self.extensions, super::extensions::name_of(&row), row, adds);
             }
+            // The accounts of tenants follow the first row.
+            t::TOTALS if !key.is_empty() => {}
             t::CHANGES => set(&mut self.requests, key, Message::decode(value)?, adds),
             _ => self.read_setting(table, value, adds)?,
         }

@@ -15,6 +15,7 @@ use proto::{ErrorCode, wire};
 use super::BugState;
 use super::hardware::rewrite;
 use crate::world::cluster::Cluster;
+use crate::world::oracle::is_account;
 
 /// Changes the rows that metadata servers store in a table. A server that restarts goes on from the changed rows.
 pub(super) fn store_wrongly<M: Message + Default + 'static>(
@@ -23,7 +24,9 @@ pub(super) fn store_wrongly<M: Message + Default + 'static>(
     spoil: fn(&mut M),
 ) {
     rewrite(cluster, move |store, change| match change {
-        Change::Put(table, key, value) if table == of && store.starts_with("state-") => {
+        Change::Put(table, key, value)
+            if table == of && store.starts_with("state-") && !is_account(table, &key) =>
+        {
             let mut row = M::decode(value).unwrap_or_default();
             spoil(&mut row);
             vec![Change::Put(table, key, row.encode_to_vec().into())]

@@ -106,7 +106,9 @@ pub(super) fn vote_forgotten(cluster: &Arc<Cluster>) {
 pub(super) fn action_skipped(cluster: &Arc<Cluster>) {
     let filter = rewriting(|store, change| match change {
         Change::Delete(tables::BUCKETS | tables::TENANTS, _) if store.starts_with("state-") => Vec::new(),
-        Change::Put(tables::TOTALS, key, value) if store.starts_with("state-") => {
+        Change::Put(tables::TOTALS, key, value)
+            if store.starts_with("state-") && key == tables::totals_key() =>
+        {
             let mut totals = wire::Totals::decode(value).unwrap_or_default();
             totals.level = 0;
             vec![Change::Put(tables::TOTALS, key, totals.encode_to_vec().into())]

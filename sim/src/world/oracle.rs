@@ -101,6 +101,11 @@ impl Rows {
     }
 }
 
+/// Whether a row is the account of a tenant. These rows share their table with the totals of the cluster.
+pub(crate) fn is_account(table: env::Table, key: &[u8]) -> bool {
+    table == tables::TOTALS && key != tables::totals_key()
+}
+
 /// The commands in at most `limit` entries of a log, from the index `first` on.
 pub(crate) fn commands(raft: &impl KvRead, first: u64, limit: usize) -> Vec<wire::Command> {
     let entries = inspect::entries(raft, first, limit).unwrap_or_default();

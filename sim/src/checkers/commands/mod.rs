@@ -6,8 +6,10 @@
 
 mod invented;
 
+use std::collections::BTreeMap;
+
 use env::kv::Change;
-use env::{Batch, KeyRange, Kv, KvRead, Order, StorageError};
+use env::{Batch, KeyRange, Kv, KvRead, Order};
 use meta::state::cluster::can_stop::{self, ReportedDisks};
 use meta::state::cluster::status;
 use meta::state::db::tables;
@@ -26,7 +28,7 @@ use simhost::kv::ScratchKv;
 use crate::world::cluster::Cluster;
 use crate::world::oracle::{self, Metadata, Rows};
 use crate::world::traffic::changed;
-use crate::world::verdict::Kind;
+use crate::world::verdict::{Checked, Kind};
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "commands";
@@ -84,15 +86,27 @@ fn carry_out(latest: &Rows, draws: &Stream) -> Result<(), String> {
 }
 
 /// Removes the ids of executed commands from the copy, so that the commands can be executed again. The ids of existing
-/// uploads remain, because an upload has the id of its command.
-fn forget_commands(rows: &ScratchKv) -> Result<(), StorageError> {
-    let mut batch = Batch::new();
-    for (id, _) in rows.scan(tables::COMMANDS, &KeyRange::all(), Order::Ascending, usize::MAX)? {
+/// uploads remain, because an upload has the id of its command. The tenants get their bytes back.
+fn forget_commands(rows: &ScratchKv) -> Checked {
+    let (mut batch, mut refunds) = (Batch::new(), BTreeMap::<u32, u64>::new());
+    for (id, row) in rows.scan(tables::COMMANDS, &KeyRange::all(), Order::Ascending, usize::MAX)? {
         if rows.get(tables::UPLOADS, &id)?.is_none() {
+            *refunds.entry(wire::Payer::decode(&*row)?.payer).or_default() += (id.len() + row.len()) as u64;
             batch.delete(tables::COMMANDS, id);
         }
     }
-    rows.write(batch)
+    for (tenant, bytes) in refunds {
+        let key = tables::number_key(tenant);
+        let Some(row) = rows.get(tables::TOTALS, &key)? else { continue };
+        let mut account = wire::Charges::decode(row)?;
+        account.reply_bytes = account.reply_bytes.saturating_sub(bytes);
+        if account == wire::Charges::default() {
+            batch.delete(tables::TOTALS, key);
+        } else {
+            batch.put(tables::TOTALS, key, account.encode_to_vec());
+        }
+    }
+    Ok(rows.write(batch)?)
 }
 
 /// Damages a row. The code that loads the state must report the error, unless the damaged row is valid, too.

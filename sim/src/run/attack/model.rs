@@ -11,6 +11,7 @@ use meta::raft::inspect;
 use meta::state::db::tables as t;
 use meta::state::protect::time::JUMPS_MS_MAX;
 use proto::limits::HOUR_MS;
+use proto::prost::Message;
 use proto::wire;
 use proto::wire::command::Action;
 
@@ -108,8 +109,8 @@ pub(super) struct Model {
 
 impl State {
     fn read(kv: &impl KvRead, applied: u64) -> Self {
-        let totals = rows::<wire::Totals>(kv, t::TOTALS, &t::whole_table()).pop();
-        let totals = totals.map(|(_, totals)| totals).unwrap_or_default();
+        let totals = kv.get(t::TOTALS, &t::totals_key()).ok().flatten();
+        let totals = totals.and_then(|row| wire::Totals::decode(row).ok()).unwrap_or_default();
         let mut tasks = rows::<wire::Task>(kv, t::TASKS, &t::whole_table());
         tasks.retain(|(_, task)| task.tenant == VICTIM && task.is_active());
         Self {

@@ -174,7 +174,7 @@ impl ByzantineRun {
                         Statement::Full(FUTURE_MS),
                         DisabledGuard::PurgeUnproven,
                     );
-                    self.propose(Action::Purge(wire::Purge { full })).await?;
+                    self.propose(Action::Purge(wire::Purge { full, tenants: Vec::new() })).await?;
                 }
             }
             Lie::RemovedMembers => {

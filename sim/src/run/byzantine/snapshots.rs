@@ -16,7 +16,7 @@ use super::SECOND;
 use super::lies::FUTURE_MS;
 use crate::plants::DisabledGuard;
 use crate::world::focus::Lie;
-use crate::world::oracle::Metadata;
+use crate::world::oracle::{self, Metadata};
 
 const RAFT: Table = "raft";
 
@@ -42,7 +42,9 @@ impl Rows {
 
     /// Changes each row of a table.
     fn change<M: Message + Default>(&mut self, table: Table, change: impl Fn(&mut M)) {
-        for (_, value) in self.0.iter_mut().filter(|((of, _), _)| *of == table) {
+        for (_, value) in
+            self.0.iter_mut().filter(|((of, key), _)| *of == table && !oracle::is_account(of, key))
+        {
             let mut row = M::decode(value.clone()).unwrap_or_default();
             change(&mut row);
             *value = row.encode_to_vec().into();

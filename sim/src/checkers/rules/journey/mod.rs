@@ -334,6 +334,13 @@ impl<'a> Journey<'a> {
         let draw = self.draw();
         let Some(upload) = draw.state.uploads.get(id) else { return Ok(()) };
         let (tenant, bucket) = draw.state.names(upload.bucket);
+        if draw.chance(10) {
+            // The leader itself aborts the upload of a put that has been silent for hours.
+            let key = upload.key.clone();
+            let abort =
+                message!(AbortUpload { tenant, bucket, key, upload: id.clone(), command_id: draw.id() });
+            return self.propose(Action::AbortUpload(abort));
+        }
         let call = call!(CompleteUpload {
             tenant,
             bucket,
@@ -417,7 +424,10 @@ impl<'a> Journey<'a> {
     fn purge(&mut self) -> Checked {
         let draw = self.draw();
         let full = if draw.chance(30) { self.some_testimonies(draw.past_ms()) } else { Vec::new() };
-        self.propose(Action::Purge(wire::Purge { full }))
+        // The names may be repeated, and may be those of tenants that do not exist.
+        let count = draw.one_of(&[0, 0, 0, 0, 1, 1, 2, 3, 32, 33]);
+        let tenants = (0..count).map(|_| draw.target().tenant).collect();
+        self.propose(Action::Purge(wire::Purge { full, tenants }))
     }
 
     /// Takes a step of each deletion and restore, or all steps. Also claims that some task is done.
@@ -471,7 +481,7 @@ impl<'a> Journey<'a> {
 
     /// Names any level, which must never lower that of the cluster, and begins protection.
     fn upgrade(&mut self) -> Checked {
-        self.propose(Action::RaiseLevel(wire::RaiseLevel { level: self.draw().one_of(&[2, 3, 3, 4]) }))?;
+        self.propose(Action::RaiseLevel(wire::RaiseLevel { level: self.draw().one_of(&[2, 3, 3, 4, 5]) }))?;
         self.begin_protection(3 * DAY_MS)
     }
 
