@@ -26,7 +26,10 @@ fn graph(title: &'static str, unit: &'static str, queries: &[(&str, &'static str
 /// The names of the files, and their contents.
 pub fn dashboards() -> [(&'static str, String); 2] {
     [
-        ("cluster.json", dashboard("cluster", cluster().into_iter().chain(vault()).collect())),
+        (
+            "cluster.json",
+            dashboard("cluster", cluster().into_iter().chain(busiest()).chain(vault()).collect()),
+        ),
         ("daemons.json", dashboard("daemons", daemons())),
     ]
 }
@@ -108,6 +111,21 @@ fn cluster() -> Vec<Panel> {
                 "node {{node}} ({{source}})",
             )],
         ),
+    ]
+}
+
+fn busiest() -> [Panel; 3] {
+    let panel = |title, unit, metric: &str| {
+        graph(
+            title,
+            unit,
+            &[(&format!("topk(10, max by (tenant, place) ({metric}))"), "{{tenant}} at {{place}}")],
+        )
+    };
+    [
+        panel("Busiest tenants: requests", "reqps", "cadole_tenant_requests_per_second"),
+        panel("Busiest tenants: bytes", "binBps", "cadole_tenant_bytes_per_second"),
+        panel("Busiest tenants: wait for a turn", "s", "cadole_tenant_wait_seconds"),
     ]
 }
 

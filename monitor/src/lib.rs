@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | [`health`] | which problems there are, and what to type |
 //! | [`summary`], [`space`], [`energy`] | how many disks are up, how long a repair takes, when the disks are full, what a terabyte draws |
+//! | [`load`], [`metadata`] | which tenants are busy, and which rows fill a tenant's metadata |
 //! | [`sites`] | how old the copy at a second site is |
 //! | [`metrics`] | the same in OpenMetrics |
 //! | [`alerts`], [`dashboards`] | the files for Prometheus and Grafana in `deploy/` |
@@ -19,6 +20,8 @@ pub mod alerts;
 pub mod dashboards;
 pub mod energy;
 pub mod health;
+pub mod load;
+pub mod metadata;
 pub mod metrics;
 pub mod page;
 pub mod sites;

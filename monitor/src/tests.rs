@@ -335,6 +335,26 @@ fn metrics_describe_an_attack() {
     }
 }
 
+/// The sums of the busiest tenants become rates. A place without requests has no mean wait, and a name cannot end its label.
+#[test]
+fn metrics_have_the_busiest_tenants() {
+    let nodes = Some(wire::Load { requests: 120, bytes: 6000, waited_us: 30_000_000 });
+    let tenants = vec![wire::BusyTenant { name: MARKUP.into(), nodes, ..Default::default() }];
+    let busiest = Some(wire::BusiestTenants { period_ms: 60_000, tenants });
+    let mut metrics = Metrics::default();
+    metrics.add_cluster(&wire::GetStatusReply { busiest, ..status() }, &[]);
+    let text = metrics.encode().unwrap().replace(r#"tenant="<script>\"x\"\n</script>","#, "");
+    for line in [
+        r#"cadole_tenant_requests_per_second{place="nodes"} 2.0"#,
+        r#"cadole_tenant_requests_per_second{place="gateways"} 0.0"#,
+        r#"cadole_tenant_bytes_per_second{place="nodes"} 100.0"#,
+        r#"cadole_tenant_wait_seconds{place="nodes"} 0.25"#,
+    ] {
+        assert!(text.lines().any(|found| found == line), "{line} is not in\n{text}");
+    }
+    assert_eq!(text.matches("\ncadole_tenant_wait_seconds").count(), 1);
+}
+
 /// A bucket without a recovery point has no age, and no label has a reason.
 #[test]
 fn metrics_have_the_recovery_points() {

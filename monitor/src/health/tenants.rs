@@ -4,6 +4,7 @@ use proto::{Timestamp, wire};
 
 use super::certificates::expiry;
 use super::{Problem, Subject};
+use crate::metadata::RowKind;
 use crate::text::{count, size};
 
 /// The ledgers of the tenants that have a problem.
@@ -86,10 +87,17 @@ fn metadata(shortage: &wire::MetadataShortage) -> Problem {
         0 => ("METADATA_NEAR_FULL", "the largest tenant will be refused first".to_owned()),
         refused => ("METADATA_FULL", format!("the writes of {} are refused", count(refused, "tenant"))),
     };
-    let largest = match shortage.largest_tenant.as_str() {
-        "" => String::new(),
-        tenant => format!(", of which tenant {tenant} has {}", size(shortage.largest_tenant_bytes)),
-    };
+    let mut largest = String::new();
+    let mut next = "enlarge the volumes, or delete other files there".to_owned();
+    let tenant = &shortage.largest_tenant;
+    if !tenant.is_empty() {
+        let (kind, bytes) = RowKind::largest(shortage.largest_tenant_bytes, shortage.largest_tenant_charges);
+        largest = format!(", of which tenant {tenant} has {}", size(shortage.largest_tenant_bytes));
+        if kind != RowKind::Objects {
+            largest += &format!(", with {} in {}", size(bytes), kind.in_words());
+        }
+        next += &format!("; otherwise: {}", kind.advice(tenant));
+    }
     Problem {
         code,
         subject: Subject::Cluster,
@@ -99,7 +107,7 @@ fn metadata(shortage: &wire::MetadataShortage) -> Problem {
             size(shortage.reserve_bytes),
             size(shortage.row_bytes)
         ),
-        next: "enlarge the volumes, or delete other files there; or delete objects, then clusterctl tenant purge TENANT".to_owned(),
+        next,
     }
 }
 
@@ -244,6 +252,38 @@ mod tests {
         for (problem, (code, part)) in found.iter().zip(expected) {
             assert_eq!((problem.code, problem.kind()), (code, Kind::Tenant));
             assert!(problem.text.contains(part), "{problem:?}");
+        }
+    }
+
+    /// The advice for short volumes fits the largest kind of the largest tenant's rows. Only objects are purged.
+    #[test]
+    fn the_advice_fits_the_metadata() {
+        let none = wire::Charges::default();
+        for (charges, cause, command) in [
+            (None, "has 10 KiB:", "tenant purge dijon"),
+            (Some(wire::Charges { extent_bytes: 8192, ..none }), "has 10 KiB:", "tenant purge dijon"),
+            (Some(wire::Charges { reply_bytes: 4096, ..none }), "has 10 KiB:", "tenant purge dijon"),
+            (
+                Some(wire::Charges { reply_bytes: 8192, ..none }),
+                "8 KiB in stored replies",
+                "tenant limit dijon",
+            ),
+            (
+                Some(wire::Charges { upload_bytes: 8192, ..none }),
+                "8 KiB in uploads",
+                "--tenant dijon upload ls",
+            ),
+            (Some(wire::Charges { audit_bytes: 8192, ..none }), "8 KiB in audit", "tenant freeze dijon"),
+            (Some(wire::Charges { feed_bytes: 8192, ..none }), "8 KiB in the feed", "tenant limit dijon"),
+        ] {
+            let problem = metadata(&wire::MetadataShortage {
+                largest_tenant: "dijon".into(),
+                largest_tenant_bytes: 10_240,
+                largest_tenant_charges: charges,
+                ..Default::default()
+            });
+            assert!(problem.text.contains(cause) && problem.next.contains(command), "{problem:?}");
+            assert_eq!(problem.next.contains("tenant purge"), command.contains("purge"), "{problem:?}");
         }
     }
 

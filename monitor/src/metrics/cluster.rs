@@ -7,6 +7,7 @@ use proto::wire;
 use super::{Labels, Metrics, label, seconds};
 use crate::energy::Energy;
 use crate::health::{CODES, Subject, alarms, before, notices, problems};
+use crate::load::Rates;
 use crate::sites::{copies, following, lag_ms, vault_name};
 use crate::space::{Space, deleted_bytes, disk_space, growth_bytes_per_day, tenant_bytes};
 use crate::summary::{
@@ -20,6 +21,7 @@ impl Metrics {
         self.add_redundancy(status);
         self.add_space(status, tenants);
         self.add_losses(tenants);
+        self.add_load(status);
         self.add_disks(status);
         self.add_nodes(status);
         self.add_vaults(status);
@@ -194,6 +196,34 @@ impl Metrics {
             "tenant_lost_versions",
             "Versions that were deleted, replaced or expired in the last 24 hours.",
             |tenant| Some(tenant.ledger.as_ref()?.lost.unwrap_or_default().versions),
+        );
+    }
+
+    fn add_load(&mut self, status: &wire::GetStatusReply) {
+        let mut all = Vec::new();
+        if let Some(busiest) = &status.busiest {
+            for tenant in &busiest.tenants {
+                all.extend(Rates::of(tenant, busiest.period_ms).map(|rates| (&tenant.name, rates)));
+            }
+        }
+        let mut add = |name, help, value: fn(&Rates) -> Option<f64>| {
+            let samples = all.iter().filter_map(|(tenant, rates)| {
+                Some((vec![label("tenant", tenant), label("place", rates.place)], value(rates)?))
+            });
+            self.gauges(name, help, samples);
+        };
+        add(
+            "tenant_requests_per_second",
+            "The requests of one of the busiest tenants in the last minute.",
+            |rates| Some(rates.requests_per_s),
+        );
+        add("tenant_bytes_per_second", "The bytes that these requests have moved.", |rates| {
+            Some(rates.bytes_per_s)
+        });
+        add(
+            "tenant_wait_seconds",
+            "The mean time for which these requests have waited for their turn.",
+            |rates| rates.wait_seconds,
         );
     }
 

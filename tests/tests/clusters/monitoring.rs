@@ -128,6 +128,8 @@ async fn a_failure_reaches_the_pager_and_the_page() {
         cluster.run(line).ok();
     }
 
+    // The panels of the busiest tenants show only the last minute.
+    get(&bucket, "secret name").await.expect("the object");
     let mut of_vaults = Vec::new();
     for file in ["grafana/cluster.json", "grafana/daemons.json"] {
         let dashboard: Value = serde_json::from_slice(&fs::read(deployed(file)).expect(file)).expect("JSON");
