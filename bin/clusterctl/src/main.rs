@@ -5,6 +5,7 @@
 
 mod backup;
 mod bench;
+mod busy;
 mod can_stop;
 mod catch_up;
 mod cli;
@@ -41,6 +42,7 @@ mod status;
 mod task;
 mod topology;
 mod upgrade;
+mod upload;
 mod usage;
 mod vault;
 mod whatif;

@@ -46,12 +46,18 @@ impl Session {
     ///
     /// When none of them names a tenant.
     pub(crate) async fn tenant(&self) -> anyhow::Result<Tenant<Host>> {
+        self.cluster_and_tenant().await.map(|(_, tenant)| tenant)
+    }
+
+    /// Like [`tenant`](Self::tenant), for a command that needs the cluster, too.
+    pub(crate) async fn cluster_and_tenant(&self) -> anyhow::Result<(Cluster<Host>, Tenant<Host>)> {
         let (cluster, configured) = self.connect_as().await?;
         let tenant = self.tenant.clone().or(configured);
         let tenant = tenant.ok_or_else(|| {
             anyhow::anyhow!("no tenant is specified: add --tenant NAME, or set tenant in the configuration")
         })?;
-        Ok(cluster.tenant(tenant))
+        let tenant = cluster.tenant(tenant);
+        Ok((cluster, tenant))
     }
 
     /// Returns the S3 settings of the configuration.

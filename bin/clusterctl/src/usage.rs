@@ -1,8 +1,10 @@
 //! `clusterctl usage`: the usage and the quotas of tenants and buckets.
 
+use std::cmp::Reverse;
 use std::str::FromStr;
 
 use anyhow::bail;
+use monitor::metadata::RowKind;
 use proto::limits::NO_QUOTA;
 use proto::units::Count;
 use proto::{BucketName, TenantName, TypedSize, wire};
@@ -26,6 +28,9 @@ pub(crate) struct Arguments {
     /// Print CSV for spreadsheets. A name that a spreadsheet would read as a number, a date or a formula begins with an apostrophe.
     #[arg(long)]
     csv: bool,
+    /// Show the kinds of rows in the metadata of each tenant, the largest tenant first.
+    #[arg(long, conflicts_with_all = ["name", "buckets", "csv"])]
+    metadata: bool,
 }
 
 /// Limits on the command line.
@@ -246,6 +251,7 @@ impl Usage {
             "quota_objects": self.quota.objects, "quota_bytes": self.quota.bytes, "percent": self.percent(),
             "metadata_bytes": self.metadata.map(|share| share.bytes),
             "metadata_bytes_max": self.metadata.and_then(|share| share.bytes_max), "public": self.public,
+            "metadata_charges": self.metadata.and_then(|share| share.charges).map(charges_json),
         }))
     }
 
@@ -293,6 +299,13 @@ impl Usage {
     }
 }
 
+fn charges_json(charges: wire::Charges) -> Value {
+    json!({
+        "reply_bytes": charges.reply_bytes, "upload_bytes": charges.upload_bytes, "extent_bytes": charges.extent_bytes,
+        "audit_bytes": charges.audit_bytes, "feed_bytes": charges.feed_bytes,
+    })
+}
+
 /// Names consist of letters, digits, dots and hyphens, so they need no quotes in CSV.
 fn text(name: &str) -> String {
     let is_safe = name.is_empty() || name.starts_with(|first: char| first.is_ascii_alphabetic());
@@ -338,8 +351,43 @@ pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Re
         all.iter().all(|usage| line(&usage.csv()));
         return Ok(());
     }
-    session.format.print(&all.iter().map(Usage::json).collect::<Value>(), || to_text(&all, of_buckets));
+    session.format.print(&all.iter().map(Usage::json).collect::<Value>(), || {
+        if arguments.metadata { metadata_text(&all) } else { to_text(&all, of_buckets) }
+    });
     Ok(())
+}
+
+/// The table of `--metadata`.
+fn metadata_text(all: &[Usage]) -> String {
+    let mut sorted = Vec::from_iter(all);
+    sorted.sort_by_key(|usage| Reverse(usage.metadata.map(|share| share.bytes)));
+    let mut rows = Vec::new();
+    for usage in &sorted {
+        let Some((share, charges)) = usage.metadata.and_then(|share| Some((share, share.charges?))) else {
+            return "the leader has a version before 0.5.0, which does not tell the kinds of rows: leave out --metadata".to_owned();
+        };
+        let mut row =
+            vec![usage.tenant.clone(), size(share.bytes), share.bytes_max.map(size).unwrap_or_default()];
+        row.extend(RowKind::split(share.bytes, charges).map(|(_, bytes)| size(bytes)));
+        rows.push(row);
+    }
+    let header = ["tenant", "metadata", "metadata, max", "objects", "replies", "uploads", "audit", "feed"];
+    let mut lines = vec![table(&header, &Vec::from_iter(1..header.len()), rows)];
+    lines.extend(sorted.iter().filter_map(|usage| metadata_warning(usage)));
+    lines.join("\n")
+}
+
+/// Names a tenant whose new rows are refused. Rows other than objects are named, too, since no other column hints at them.
+fn metadata_warning(usage: &Usage) -> Option<String> {
+    let share = usage.metadata?;
+    if share.bytes < share.bytes_max? {
+        return None;
+    }
+    let cause = match RowKind::largest(share.bytes, share.charges) {
+        (RowKind::Objects, _) => String::new(),
+        (kind, bytes) => format!(", and has {} in {}", size(bytes), kind.in_words()),
+    };
+    Some(format!("tenant {} has no room for more metadata{cause}: run clusterctl health", usage.tenant))
 }
 
 fn to_text(all: &[Usage], with_bucket: bool) -> String {
@@ -368,9 +416,8 @@ fn to_text(all: &[Usage], with_bucket: bool) -> String {
         if let Some((bucket, public)) = usage.bucket.as_ref().zip(usage.public.as_ref()) {
             text.push_str(&format!("\npublic in {}/{bucket}: {public}", usage.tenant));
         }
-        if usage.metadata.is_some_and(|share| share.bytes_max.is_some_and(|max| share.bytes >= max)) {
-            let tenant = &usage.tenant;
-            text.push_str(&format!("\ntenant {tenant} has no room for more metadata: run clusterctl health"));
+        if let Some(warning) = metadata_warning(usage) {
+            text.push_str(&format!("\n{warning}"));
         }
         let Some((percent, flag)) = usage.fullest().filter(|(percent, _)| *percent >= NEARLY_FULL) else {
             continue;
@@ -385,6 +432,13 @@ fn to_text(all: &[Usage], with_bucket: bool) -> String {
         text.push_str(&format!(
             "\n{what} uses {percent} % of its quota: delete objects, or run {command} {flag}"
         ));
+        if usage.upload_bytes > 0 {
+            text.push_str(&format!(
+                "\nunfinished uploads take {} of it: clusterctl --tenant {} upload ls",
+                size(usage.upload_bytes),
+                usage.tenant
+            ));
+        }
     }
     text
 }
@@ -413,6 +467,36 @@ mod tests {
         assert_eq!(usage.csv(), "dijon,'2026-01,2,300,1,200,100,3,600,4,1000,,,,,");
         assert_eq!(usage.percent(), Some(75));
         assert_eq!(Usage { quota: wire::Quota::default(), ..usage }.percent(), None);
+    }
+
+    /// A tenant without objects comes first if its stored replies take the most space, and the warning names them.
+    #[test]
+    fn usage_names_the_kinds_of_metadata() {
+        let tenant = |name: &str, bytes, charges| {
+            let metadata = Some(wire::MetadataShare { bytes, bytes_max: Some(8 << 20), charges });
+            Usage::of_tenant(wire::Tenant { name: name.into(), metadata, ..Default::default() })
+        };
+        let charges = wire::Charges { reply_bytes: 9 << 20, extent_bytes: 1024, ..Default::default() };
+        let all = [
+            tenant("beaune", 1 << 20, Some(wire::Charges::default())),
+            tenant("dijon", 10 << 20, Some(charges)),
+        ];
+        let text = metadata_text(&all);
+        let first = text.lines().nth(1).map(|line| Vec::from_iter(line.split_whitespace()).join(" "));
+        assert_eq!(first.as_deref(), Some("dijon 10 MiB 8 MiB 1 MiB 9 MiB 0 B 0 B 0 B"));
+        let warning = "tenant dijon has no room for more metadata, and has 9 MiB in stored replies: run clusterctl health";
+        assert!(text.ends_with(warning) && to_text(&all, false).ends_with(warning), "{text}");
+        assert_eq!(all[1].json()["metadata_charges"]["reply_bytes"], 9 << 20);
+        let old = [tenant("dijon", 1, None)];
+        assert!(old[0].json()["metadata_charges"].is_null() && metadata_text(&old).contains("before 0.5.0"));
+    }
+
+    #[test]
+    fn usage_leads_from_a_full_quota_to_its_uploads() {
+        let quota = Some(wire::Quota { bytes: Some(1024), objects: None });
+        let tenant = wire::Tenant { name: "dijon".into(), upload_bytes: 1024, quota, ..Default::default() };
+        let text = to_text(&[Usage::of_tenant(tenant)], false);
+        assert!(text.ends_with("uploads take 1 KiB of it: clusterctl --tenant dijon upload ls"), "{text}");
     }
 
     /// A limit is a number or `none`.

@@ -5,7 +5,7 @@ use Scope::{Filters, FlagFilters, InCluster, Needs, Operand, Owner, Refused, Unu
 /// The first words of the commands, by the task of the operator.
 pub(super) const GROUPS: [(&str, &[&str]); 10] = [
     ("Watch the cluster", &["status", "health", "usage", "task", "energy"]),
-    ("Serve tenants", &["tenant", "bucket", "object", "s3", "portal", "import"]),
+    ("Serve tenants", &["tenant", "bucket", "object", "upload", "s3", "portal", "import"]),
     ("Work on hardware", &["disk", "node", "can-stop", "maintenance", "rebalance"]),
     ("Plan codes and capacity", &["plan", "whatif", "profile", "recode", "group", "bench"]),
     ("Check the data", &["prove", "scrub"]),
@@ -138,6 +138,7 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
     ("tenant rm", Operand, &["dijon --with-objects --dry-run"]),
     ("tenant erase", Operand, &["dijon --dry-run", "dijon --undo --vault vault.toml"]),
     ("tenant ls", FlagFilters, &[""]),
+    ("tenant busy", FlagFilters, &["", "--sort bytes --place nodes"]),
     ("tenant freeze", Operand, &["dijon", "--all"]),
     ("tenant thaw", Operand, &["dijon", "--all"]),
     ("tenant incident", Operand, &["dijon", "dijon --since 2026-12-24T18:00:00+01:00", "dijon --close"]),
@@ -157,7 +158,7 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
     ("bucket public", Needs, &["media --allow", "media --withdraw"]),
     ("bucket rm", Needs, &["share --with-objects --dry-run"]),
     ("bucket ls", Needs, &[""]),
-    ("usage", FlagFilters, &["dijon", "--buckets --csv"]),
+    ("usage", FlagFilters, &["dijon", "--buckets --csv", "--metadata"]),
     (
         "portal invite",
         Operand,
@@ -191,6 +192,12 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
     ("object rm", Needs, &["share/2026/budget.ods"]),
     ("object undelete", Needs, &["share/2026/budget.ods", "share/2026/ --as-of 2026-12-24T18:00:00+01:00"]),
     ("object explain", Needs, &["share/2026/budget.ods"]),
+    ("upload ls", Needs, &["", "share/2026/ --idle 1h"]),
+    (
+        "upload abort",
+        Needs,
+        &["share/2026/video.mp4 019b51a3c2e0ffffff5d1c7e90a4b3f2", "share --idle 1h --dry-run"],
+    ),
     ("lock bucket", Needs, &["archives --mode compliance --for 30d"]),
     ("lock show", Needs, &["archives/minutes.pdf"]),
     ("lock retain", Needs, &["archives/minutes.pdf --mode governance --for 1y"]),

@@ -8,8 +8,9 @@ use proto::{BucketName, ProfileName, TenantName, wire};
 use crate::prove::moved::MoveOptions;
 use crate::task::{Deletion, Rate};
 use crate::{
-    backup, bench, can_stop, import, incident, keys, maintenance, names, node_limits, object, offline, plan,
-    portal, profile, protect, prove, public, rate_limit, s3, scrub, task, upgrade, usage, vault, whatif,
+    backup, bench, busy, can_stop, import, incident, keys, maintenance, names, node_limits, object, offline,
+    plan, portal, profile, protect, prove, public, rate_limit, s3, scrub, task, upgrade, upload, usage,
+    vault, whatif,
 };
 
 const SHARED: &str = "Options of all commands";
@@ -111,6 +112,9 @@ pub(crate) enum Command {
     /// Objects.
     #[command(subcommand)]
     Object(object::Command),
+    /// Unfinished uploads, whose parts count for quotas. To store a file, see `object put`.
+    #[command(subcommand)]
+    Upload(upload::Command),
     /// Retentions and legal holds, which keep objects from being deleted.
     #[command(subcommand)]
     Lock(protect::lock::Command),
@@ -364,6 +368,8 @@ pub(crate) enum TenantCommand {
     Erase(keys::erase::Arguments),
     /// List the tenants.
     Ls,
+    /// Show the requests, bytes and waiting time of the busiest tenants in the last minute.
+    Busy(busy::Arguments),
     /// Stop an attack: refuse the writes and deletes of a tenant, and stop its expiry and purge. Reads go on.
     Freeze(incident::freeze::Tenants),
     /// End the freeze and the alarm of a tenant. The grace period of its deleted versions begins anew.

@@ -14,9 +14,9 @@ use super::commands::{
 use super::help;
 use crate::protect::approval;
 use crate::{
-    Session, backup, bench, can_stop, device, energy, health, import, incident, keys, maintenance, names,
-    node_limits, object, offline, output, plan, portal, profile, protect, prove, public, rate_limit, s3,
-    scrub, status, task, topology, upgrade, usage, vault, whatif,
+    Session, backup, bench, busy, can_stop, device, energy, health, import, incident, keys, maintenance,
+    names, node_limits, object, offline, output, plan, portal, profile, protect, prove, public, rate_limit,
+    s3, scrub, status, task, topology, upgrade, upload, usage, vault, whatif,
 };
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
@@ -46,6 +46,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Portal(command) => portal::run(session, command).await?,
         Command::S3(command) => return s3::run(session, command).await,
         Command::Object(command) => return object::run(session, &command).await,
+        Command::Upload(command) => return upload::run(session, &command).await,
         Command::Lock(command) => protect::lock::run(session, command).await?,
         Command::Protect(arguments) => protect::run(session, &arguments).await?,
         Command::Approve(arguments) => protect::approval::run(session, &arguments).await?,
@@ -130,6 +131,7 @@ async fn tenant(session: &Session, command: TenantCommand) -> anyhow::Result<()>
         TenantCommand::Rm { name, deletion } => names::remove_tenant(session, &name, &deletion).await,
         TenantCommand::Erase(arguments) => keys::erase::run(session, &arguments).await,
         TenantCommand::Ls => names::list_tenants(session).await,
+        TenantCommand::Busy(arguments) => busy::run(session, &arguments).await,
         TenantCommand::Freeze(tenants) => incident::freeze::freeze(session, &tenants).await,
         TenantCommand::Thaw(tenants) => incident::freeze::thaw(session, &tenants).await,
         TenantCommand::Incident(arguments) => incident::report::run(session, &arguments).await,

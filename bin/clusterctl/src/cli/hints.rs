@@ -26,13 +26,17 @@ const SYNONYMS: [&[&str]; 14] = [
     &["resume", "enable", "continue"],
 ];
 /// Commands that operators guess, each with the command that does the job.
-const GUESSES: [(&str, &str); 8] = [
+const GUESSES: [(&str, &str); 12] = [
     ("rebalance start", "rebalance"),
     ("object restore", "object undelete"),
     ("bucket restore", "tenant restore"),
     ("bucket undelete", "tenant restore"),
     ("scrub stop", "task cancel"),
     ("disk rm", "disk replace"),
+    ("upload rm", "upload abort"),
+    ("upload put", "object put"),
+    ("tenant top", "tenant busy"),
+    ("tenant load", "tenant busy"),
     ("approve ls", "approve"),
     ("approve list", "approve"),
 ];

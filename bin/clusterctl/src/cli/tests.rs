@@ -113,6 +113,18 @@ fn the_tenant_flag_is_never_ignored_in_silence() {
     }
 }
 
+/// An empty variable in a script must not turn the abort of one upload into that of many.
+#[test]
+fn an_abort_says_which_uploads() {
+    let id = "0".repeat(32);
+    for rest in ["", "share/a", "share --yes", "--kind slow-put", "--all --idle 1h"] {
+        assert!(parse(&format!("upload abort {rest}")).is_err(), "{rest}");
+    }
+    for flag in ["--all", "--idle 1h", "--dry-run", "--kind slow-put"] {
+        assert!(parse(&format!("upload abort share/a {id} {flag}")).is_err(), "{flag}");
+    }
+}
+
 #[test]
 fn a_wrong_word_gets_the_right_one() {
     for (typed, meant) in [
@@ -128,6 +140,9 @@ fn a_wrong_word_gets_the_right_one() {
         ("rebalance stop", "rebalance cancel"),
         ("rebalance start", "rebalance"),
         ("approve ls", "approve"),
+        ("object upload", "object put"),
+        ("upload cancel", "upload abort"),
+        ("tenant top", "tenant busy"),
     ] {
         let refusal = parse(typed).expect_err(typed);
         assert!(refusal.contains(&format!("try 'clusterctl {meant}'")), "{refusal}");

@@ -33,7 +33,7 @@ const INVITATION: &str = "b+a+node/2,a:7001,000000000000000000000000000000000000
                           00000000000000000000000000000000";
 const TIME: &str = "2026-12-24T17:00:00Z";
 /// Placeholders in messages and pages, each with a valid value.
-const PLACEHOLDERS: [(&str, &str); 18] = [
+const PLACEHOLDERS: [(&str, &str); 21] = [
     ("OTHER", "other"),
     ("{safer_domain}", "rack"),
     ("BUCKET", "files"),
@@ -46,6 +46,9 @@ const PLACEHOLDERS: [(&str, &str); 18] = [
     ("PERCENT", "25"),
     ("ID", "1"),
     ("DISK", "1"),
+    ("COUNT", "500"),
+    ("SIZE", "50MB"),
+    ("{upload_id}", "019b51a3c2e0ffffff5d1c7e90a4b3f2"),
     ("RATE", "1MB/s"),
     ("BUCKET/KEY", "files/key"),
     ("ID=HOST:PORT", "1=10.0.0.1:7101"),
