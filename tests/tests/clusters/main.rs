@@ -39,5 +39,6 @@ mod systemd;
 mod tables;
 mod tenants;
 mod topology;
+mod uploads;
 mod vault;
 mod volumes;

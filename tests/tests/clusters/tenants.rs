@@ -1,11 +1,12 @@
-//! Operators find the spoilt objects of tenants, and limit their rates.
+//! Operators find the spoilt objects of tenants, see who is busy, and limit their rates.
 
+use std::path::Path;
 use std::process::Command;
 
 use client::Precondition;
 use proto::wire::Encryption;
 use serde_json::{Value, json};
-use tests::{TestCluster, eventually, key, program, shape};
+use tests::{BUCKET, TestCluster, eventually, free_address, key, program, shape};
 
 /// Uploads an encrypted object in two parts to the bucket that is the first argument.
 const UPLOAD: &str = "
@@ -18,19 +19,83 @@ s3.complete_multipart_upload(MultipartUpload={'Parts': [put(1, 5 * 2**20 + 7), p
 ";
 
 /// `s3 verify` names each version with a wrong salt, also an older one, and says which versions it could not check.
-/// `tenant limit` sets, shows and lifts limits.
+/// `tenant limit` sets, shows and lifts limits. The tests of load and of uploads share the cluster, to save the time of a start.
 #[tokio::test(flavor = "multi_thread")]
 async fn spoilt_objects_are_found_and_rates_are_limited() {
-    let cluster = TestCluster::start(shape()).await;
+    let cluster = TestCluster::make(shape()).await;
+    let mut metrics = Vec::new();
+    for name in cluster.names("metas") {
+        let address = free_address();
+        cluster.set(&name, &format!("[monitor]\nmetrics = {address:?}"));
+        metrics.push(address);
+    }
+    cluster.launch().await;
+    start_gateway(&cluster).await;
     verify(&cluster).await;
+    crate::uploads::hidden_uploads_are_removed(&cluster).await;
+    busy(&cluster, &metrics).await;
     limit(&cluster);
 }
 
-async fn verify(cluster: &TestCluster) {
+/// Starts a gateway, and returns its name.
+pub(crate) async fn start_gateway(cluster: &TestCluster) -> String {
     let access =
         cadoled::dev::Access::open_or_make(cluster.path(), cluster.layout()).await.expect("an access key");
     cluster.spawn(&access.gateway);
     eventually("the gateway listens", async || access.is_served().then_some(())).await;
+    access.gateway
+}
+
+/// A `curl` that puts a file through that gateway.
+pub(crate) fn curl_put(cluster: &TestCluster, file: &Path, object: &str) -> Command {
+    let variables = cluster.s3_variables();
+    let user = format!("{}:{}", variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"]);
+    let mut curl = curl(&format!("{}/{object}", variables["AWS_ENDPOINT_URL"]));
+    curl.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", &user]);
+    curl.args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--upload-file"]).arg(file);
+    curl
+}
+
+fn curl(url: &str) -> Command {
+    let mut curl = Command::new("curl");
+    curl.args(["--silent", "--show-error", "--fail-with-body", "--noproxy", "*", url]);
+    curl
+}
+
+/// A viewer's `tenant busy` and the leader's metrics name a tenant that has put objects, at all three places.
+async fn busy(cluster: &TestCluster, metrics: &[String]) {
+    const PLACES: [&str; 3] = ["gateways", "nodes", "metadata"];
+    let viewer = "viewer/monitor".parse().expect("an identity");
+    cluster.installer().client("viewer.toml", &viewer, "demo").expect("a configuration");
+    let file = cluster.path().join("load");
+    std::fs::write(&file, vec![1; 300_000]).expect("written");
+    let is_positive = |figure: &Value| figure.as_f64().is_some_and(|figure| figure > 0.0);
+    eventually("the tenant is busy at all places", async || {
+        // The load of the earlier puts may be older than the period, or have gone with a leader.
+        program::run(&mut curl_put(cluster, &file, &format!("{BUCKET}/load"))).ok();
+        let mut clusterctl = Command::new(program::path("clusterctl"));
+        clusterctl.current_dir(cluster.path()).args(["--config", "viewer.toml", "--json", "tenant", "busy"]);
+        let busy = program::run(&mut clusterctl).ok().json();
+        let demo = busy["tenants"].as_array().expect("tenants").iter().find(|it| it["name"] == "demo")?;
+        let scrape = |address| program::run(&mut curl(&format!("http://{address}/metrics"))).out;
+        let text = String::from_iter(metrics.iter().map(scrape));
+        for place in PLACES {
+            for (field, metric) in [("requests_per_s", "requests"), ("bytes_per_s", "bytes")] {
+                let series =
+                    format!(r#"cadole_tenant_{metric}_per_second{{tenant="demo",place="{place}"}} "#);
+                let sample = text.lines().find_map(|line| line.strip_prefix(&series))?;
+                if !is_positive(&demo[place][field]) || !is_positive(&sample.parse().expect("a number")) {
+                    return None;
+                }
+            }
+        }
+        Some(())
+    })
+    .await;
+    assert_eq!(cluster.run("tenant busy --tenant nobody").code, Some(3));
+}
+
+async fn verify(cluster: &TestCluster) {
     let bucket = cluster.bucket().await;
     let mut python = Command::new("/usr/bin/python3");
     python.env_clear().envs(cluster.s3_variables());
