@@ -5,6 +5,7 @@
 //! and as far as a [`Lender`] has memory to spare.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use proto::Failure;
@@ -15,8 +16,8 @@ use crate::error::Error;
 pub(crate) const STRIPES_MAX: usize = 3;
 /// A transfer has no further stripe in memory if all together, with their parity, would exceed this.
 const WINDOW_BYTES_MAX: u64 = 128 << 20;
-/// A long transfer reserves as many stripes as fit in here, or one. It has to borrow the others.
-const RESERVED_BYTES: u64 = 12 << 20;
+/// A reader that takes longer for one stripe would keep the borrowed ones for long, and gains nothing from them.
+const SLOW_READER: Duration = Duration::from_secs(1);
 
 /// The owner of memory that many transfers share, such as a gateway. Each transfer has a lender of its own, which frees the memory
 /// when it is dropped.
@@ -43,22 +44,22 @@ impl Window {
         Self { lender, reserved: 0, held: 0 }
     }
 
-    /// Waits for the memory of a transfer whose stripes take `stripe_bytes` each, and `all_bytes` together.
+    /// Waits for the memory of one stripe, which takes `bytes` with its parity.
     ///
     /// # Errors
     ///
     /// The lender's refusal.
-    pub(crate) async fn reserve(&mut self, stripe_bytes: u64, all_bytes: u64) -> Result<(), Error> {
-        let Some(lender) = self.lender.as_ref().filter(|_| stripe_bytes.min(all_bytes) > self.reserved)
-        else {
-            return Ok(());
-        };
-        let stripes = (RESERVED_BYTES / stripe_bytes).clamp(1, STRIPES_MAX as u64);
-        let bytes = all_bytes.min(stripes * stripe_bytes);
+    pub(crate) async fn reserve(&mut self, bytes: u64) -> Result<(), Error> {
+        let Some(lender) = self.lender.as_ref().filter(|_| bytes > self.reserved) else { return Ok(()) };
         lender.reserve(bytes).await.map_err(Error::Refused)?;
         self.reserved = bytes;
         self.held = self.held.max(bytes);
         Ok(())
+    }
+
+    /// The stripes that a get may have in memory, if its reader has taken this long for the last one.
+    pub(crate) fn stripes_for_reader(&self, took: Duration) -> usize {
+        if self.lender.is_some() && took > SLOW_READER { 1 } else { STRIPES_MAX }
     }
 
     /// Whether the transfer may keep `bytes` in memory now. It borrows the difference, or gives back what it does not need.
@@ -110,28 +111,12 @@ mod tests {
         }
     }
 
-    fn reserved(limit: u64, stripe_bytes: u64, all_bytes: u64) -> (Window, Arc<UpTo>) {
-        let lender = Arc::new(UpTo { limit, held: Lock::default() });
-        let mut window = Window::new(Some(lender.clone()));
-        window.reserve(stripe_bytes, all_bytes).now_or_never().unwrap().unwrap();
-        (window, lender)
-    }
-
-    /// The reservation has whole stripes, at least one, and no more than the object needs.
-    #[test]
-    fn a_reservation_follows_the_code() {
-        for (stripe_mib, all_mib, expected_mib) in
-            [(6, 900, 12), (18, 900, 18), (96, 900, 96), (1, 900, 3), (6, 2, 2)]
-        {
-            let (_, lender) = reserved(0, stripe_mib * MIB, all_mib * MIB);
-            assert_eq!(*lender.held.lock(), expected_mib * MIB, "stripes of {stripe_mib} MiB");
-        }
-    }
-
     /// Further stripes are borrowed while the lender has room, and go back as soon as they are not needed.
     #[test]
     fn further_stripes_are_borrowed() {
-        let (mut window, lender) = reserved(40 * MIB, 18 * MIB, u64::MAX);
+        let lender = Arc::new(UpTo { limit: 40 * MIB, held: Lock::default() });
+        let mut window = Window::new(Some(lender.clone()));
+        window.reserve(18 * MIB).now_or_never().unwrap().unwrap();
         assert!(window.covers(36 * MIB) && !window.covers(54 * MIB));
         assert_eq!(*lender.held.lock(), 36 * MIB);
         assert!(window.covers(MIB));

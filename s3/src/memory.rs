@@ -164,7 +164,8 @@ impl<E: Env> Lender for Memory<E> {
         Box::pin(self.wait_for(bytes))
     }
 
-    /// A tenant borrows only within a quarter of the pool. With more transfers than fit there, none of them needs to work ahead.
+    /// A tenant borrows only within a quarter of the pool. With more transfers than fit there, none of them needs to work ahead. The
+    /// last quarter is never lent, so that new transfers can begin.
     fn try_hold(&self, bytes: u64) -> bool {
         let (wanted, own, pool) = (self.with_overhead(bytes), self.own_bytes(), self.pool());
         if wanted <= own {
@@ -172,10 +173,11 @@ impl<E: Env> Lender for Memory<E> {
             drop(surplus);
             return true;
         }
-        if pool.taken_by(&self.party) + (wanted - own) > pool.capacity() / 4 {
+        let (more, quarter) = (wanted - own, pool.capacity() / 4);
+        if pool.taken_by(&self.party) + more > quarter || !pool.has_capacity(more + quarter) {
             return false;
         }
-        pool.try_take(&self.party, wanted - own).map(|permit| self.add(permit)).is_some()
+        pool.try_take(&self.party, more).map(|permit| self.add(permit)).is_some()
     }
 }
 

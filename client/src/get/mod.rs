@@ -59,6 +59,8 @@ pub struct ObjectStream<E: Env> {
     fetched_to: u64,
     under_way: VecDeque<UnderWay<E>>,
     window: Window,
+    /// The time at which the part that the reader is taking has become ready.
+    offered_at: Option<Monotonic>,
     /// Pieces that have arrived, but were not yet returned.
     ready: VecDeque<Bytes>,
     /// Offset in the object up to which the bytes have been returned or are in `ready`.
@@ -206,6 +208,7 @@ impl<E: Env> ObjectStream<E> {
             range,
             under_way: VecDeque::with_capacity(STRIPES_MAX),
             window: Window::default(),
+            offered_at: None,
             ready: VecDeque::new(),
             crc32c: Crc32c::new(),
             is_pinned: false,
@@ -362,6 +365,7 @@ impl<E: Env> ObjectStream<E> {
             return Err(GetError::Damaged(format!("{length} bytes came for {}", part.length)));
         }
         self.arrived_to = part.start + part.length;
+        self.offered_at = Some(self.session.env.clock().now());
         if self.arrived_to >= self.range.end {
             self.window.keep_only(part.memory.arrived_bytes);
         }
@@ -387,19 +391,18 @@ impl<E: Env> ObjectStream<E> {
 
     /// Starts reads until the window is full. The reader has taken all parts that have arrived.
     async fn start_fetching(&mut self) -> Result<(), Error> {
-        while self.under_way.len() < STRIPES_MAX {
+        let reader_took = self.offered_at.take().map(|at| self.session.env.clock().now().since(at));
+        let stripes_max = self.window.stripes_for_reader(reader_took.unwrap_or_default());
+        let mut held: u64 = self.under_way.iter().map(|part| part.memory.fetched_bytes).sum();
+        while self.under_way.len() < stripes_max {
             let Some((piece, length)) = self.plan.next(self.fetched_to..self.range.end) else { break };
             let memory = piece.footprint();
             if self.under_way.is_empty() {
-                let is_last = self.fetched_to + length == self.range.end;
-                self.window
-                    .reserve(memory.fetched_bytes, if is_last { memory.fetched_bytes } else { u64::MAX })
-                    .await?;
-            }
-            let held: u64 = self.under_way.iter().map(|part| part.memory.fetched_bytes).sum();
-            if !self.window.covers(held + memory.fetched_bytes) && !self.under_way.is_empty() {
+                self.window.reserve(memory.fetched_bytes).await?;
+            } else if !self.window.covers(held + memory.fetched_bytes) {
                 break;
             }
+            held += memory.fetched_bytes;
             let source = match piece {
                 Piece::Inline(bytes) => Source::Here(bytes),
                 Piece::Stripe(extent, part) => {
@@ -416,6 +419,8 @@ impl<E: Env> ObjectStream<E> {
             self.under_way.push_back(UnderWay { start: self.fetched_to, length, memory, source });
             self.fetched_to += length;
         }
+        // The memory of the parts that the reader has taken goes back, unless further parts use it.
+        self.window.covers(held);
         Ok(())
     }
 

@@ -44,11 +44,11 @@ pub(super) async fn reserve(
     object_bytes: Option<u64>,
 ) -> Result<(), Error> {
     let Need { stripe_bytes, all_bytes } = Need::of(geometry, object_bytes);
-    window.reserve(stripe_bytes, all_bytes).await
+    window.reserve(stripe_bytes.min(all_bytes)).await
 }
 
 impl Backlog {
-    /// An empty backlog, with the memory for the first stripes.
+    /// An empty backlog, with the memory for the first stripe.
     ///
     /// # Errors
     ///
