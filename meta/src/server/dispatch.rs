@@ -48,13 +48,14 @@ impl<E: DaemonEnv> ServerState<E> {
 
             Call::OpenPut(open) => self.open_put(&open).await.map(Reply::OpenPut),
             Call::GetObject(_) | Call::GetObjects(_) | Call::ListObjects(_) | Call::ListVersions(_) => {
-                self.read_as_leader(&call).await
+                self.read_as_leader(&call, sender).await
             }
-            Call::ListUploads(list) => {
-                self.scan(|state, kv| uploads::list_uploads(state, kv, &list)).await.map(Reply::ListUploads)
-            }
-            Call::ListParts(list) => self.list_parts(&list).await.map(Reply::ListParts),
-            Call::ListBuckets(list) => self.list_buckets(&list).await.map(Reply::ListBuckets),
+            Call::ListUploads(list) => self
+                .scan_in_turn(sender, |state, kv| uploads::list_uploads(state, kv, &list))
+                .await
+                .map(Reply::ListUploads),
+            Call::ListParts(list) => self.list_parts(&list, sender).await.map(Reply::ListParts),
+            Call::ListBuckets(list) => self.list_buckets(&list, sender).await.map(Reply::ListBuckets),
             Call::GetPublicBucket(get) => self
                 .scan(|state, kv| tenants::public::get_public_bucket(state, kv, &get))
                 .await

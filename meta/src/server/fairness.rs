@@ -11,9 +11,9 @@ use proto::wire::request::Call;
 use proto::{Failure, Identity, TenantTag, wire};
 
 use super::changes::Sender;
-use super::service::{ServerState, Service};
+use super::service::{Rows, ServerState, Service, failed};
 use crate::health::busiest::RecentLoad;
-use crate::state::MetaState;
+use crate::state::{Error, MetaState};
 
 /// Beside other tenants, one tenant has at most this many pages of listings read at the same time. Each takes a thread.
 const LISTINGS_MAX: u64 = 2;
@@ -72,21 +72,21 @@ impl<E: DaemonEnv> ServerState<E> {
         }
     }
 
-    /// Waits until a listing may be read. Other calls need no turn, and neither does a tenant that is alone.
-    pub(super) async fn turn_to_list(
+    /// Like [`scan`](Self::scan), for a listing of a tenant.
+    pub(super) async fn scan_in_turn<T>(
         &self,
-        call: &Call,
         sender: &Sender,
-    ) -> Option<Pass<Party, u64, E::Clock>> {
-        let is_listing = matches!(
-            call,
-            Call::ListObjects(_)
-                | Call::ListVersions(_)
-                | Call::ListUploads(_)
-                | Call::ListParts(_)
-                | Call::ListBuckets(_)
-        );
-        if !is_listing || !sender.has_company {
+        query: impl FnOnce(&MetaState, &Rows<'_, E>) -> Result<T, Error>,
+    ) -> Result<T, Failure> {
+        self.raft.linearize().await?;
+        let _turn = self.turn_to_list(sender).await;
+        self.read_long(query).map_err(failed)
+    }
+
+    /// Waits until the sender's listing may be read. A tenant that is alone needs no turn. The caller has confirmed its leadership
+    /// before, so that the waiting listings share that round trip.
+    pub(super) async fn turn_to_list(&self, sender: &Sender) -> Option<Pass<Party, u64, E::Clock>> {
+        if !sender.has_company {
             return None;
         }
         let began = self.env.clock().now();

@@ -9,6 +9,7 @@ use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{ErrorCode, Failure, Identity, MetaId, calls, wire};
 
+use super::changes::Sender;
 use super::service::ServerState;
 
 /// A follower that is not up to date within this time sends the caller to the leader.
@@ -28,11 +29,15 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// Answers a read. Returns the leader's cluster time, too, since the clock of a follower may be wrong.
-    pub(super) async fn read_as_follower(&self, query: &Call) -> Result<(Reply, u64), Failure> {
+    pub(super) async fn read_as_follower(
+        &self,
+        query: &Call,
+        sender: &Sender,
+    ) -> Result<(Reply, u64), Failure> {
         self.bootstrapped()?;
         let cluster_time_ms = self.env.clock().timeout(TIMEOUT, self.reach_leader()).await.ok().flatten();
         let cluster_time_ms = cluster_time_ms.ok_or_else(|| self.raft.not_leader_now())?;
-        Ok((self.read_objects(query)?, cluster_time_ms))
+        Ok((self.read_objects(query, sender).await?, cluster_time_ms))
     }
 
     /// Waits for the entries that were committed before the call, and returns the cluster time.

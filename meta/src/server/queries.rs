@@ -12,6 +12,7 @@ use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{DiskId, ErrorCode, Failure, Incarnation, NodeId, wire};
 
+use super::changes::Sender;
 use super::leading::update_health;
 use super::service::{LeaderState, Rows, ServerState, failed};
 use crate::planning::pace::move_limit;
@@ -47,22 +48,23 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// Answers a read that followers may answer, too.
-    pub(super) async fn read_as_leader(&self, query: &Call) -> Result<Reply, Failure> {
+    pub(super) async fn read_as_leader(&self, query: &Call, sender: &Sender) -> Result<Reply, Failure> {
         // A follower may have shown entries that this server has not applied yet.
         if self.options.follower_reads {
             self.raft.linearize().await?;
         } else {
             self.raft.linearize_alone().await?;
         }
-        self.read_objects(query)
+        self.read_objects(query, sender).await
     }
 
     /// Answers from the rows as they are now. A client may list a whole bucket page after page, across all its deleted keys, so
     /// listings have a low priority.
-    pub(super) fn read_objects(&self, query: &Call) -> Result<Reply, Failure> {
+    pub(super) async fn read_objects(&self, query: &Call, sender: &Sender) -> Result<Reply, Failure> {
+        let is_lookup = matches!(query, Call::GetObject(_) | Call::GetObjects(_));
+        let _turn = if is_lookup { None } else { self.turn_to_list(sender).await };
         // A hung disk is noticed also while nothing is written. Listings do not count, since they may wait long for a processor.
-        let _busy =
-            matches!(query, Call::GetObject(_) | Call::GetObjects(_)).then(|| self.raft.progress().begin());
+        let _busy = is_lookup.then(|| self.raft.progress().begin());
         let read = match query {
             Call::GetObject(get) => {
                 self.raft.replica().read(|state, kv| self.look_up(state, kv, get)).map(Reply::GetObject)

@@ -147,7 +147,6 @@ impl<E: DaemonEnv> Handler<E> for Service<E> {
         let (party, has_company) = shared.note_request(&incoming.peer, &incoming.call);
         let (identity, serial) = (incoming.peer.clone(), incoming.peer_serial.clone());
         let sender = Sender { identity, serial, access_key, party, has_company };
-        let _turn = shared.turn_to_list(&incoming.call, &sender).await;
         // Planners may hold this lock for long, and the gateway's next call is as good a sign of life.
         if matches!(sender.identity, Identity::Gateway(_))
             && let Some(mut leader_state) = shared.leader_state.try_lock()
@@ -155,7 +154,7 @@ impl<E: DaemonEnv> Handler<E> for Service<E> {
             leader_state.gateways.insert(sender.identity.clone(), shared.env.clock().now());
         }
         if shared.reads_as_follower(&incoming.call) {
-            let (result, cluster_time_ms) = shared.read_as_follower(&incoming.call).await?;
+            let (result, cluster_time_ms) = shared.read_as_follower(&incoming.call, &sender).await?;
             return Ok(shared.complete(result, &sender, cluster_time_ms));
         }
         let must_be_new = forbid_overwrite(&sender.identity, &mut incoming.call);

@@ -14,6 +14,7 @@ use proto::wire::outcome::Outcome;
 use proto::{CommandId, Failure, Timestamp, wire};
 use tracing::{debug, info};
 
+use super::changes::Sender;
 use super::service::{ServerState, Service, failed};
 use crate::state::objects::{silent_puts, uploads};
 
@@ -74,7 +75,10 @@ async fn abort_upload<E: DaemonEnv>(shared: &ServerState<E>, mut abort: wire::Ab
             // A long upload is aborted in steps.
             Ok(Outcome::Done(false)) => {}
             Ok(_) => {
-                return info!(tenant, bucket, "the upload of a put that has been silent for hours is aborted");
+                return info!(
+                    tenant,
+                    bucket, "the upload of a put that has been silent for hours is aborted"
+                );
             }
             Err(failure) => {
                 return debug!(tenant, bucket, %failure, "the upload of a silent put was not aborted");
@@ -85,8 +89,12 @@ async fn abort_upload<E: DaemonEnv>(shared: &ServerState<E>, mut abort: wire::Ab
 
 impl<E: DaemonEnv> ServerState<E> {
     /// Lists the parts of an upload, and notes a sign of life if the upload is open.
-    pub(super) async fn list_parts(&self, list: &wire::ListParts) -> Result<wire::ListPartsReply, Failure> {
-        let reply = self.scan(|state, kv| uploads::list_parts(state, kv, list)).await?;
+    pub(super) async fn list_parts(
+        &self,
+        list: &wire::ListParts,
+        sender: &Sender,
+    ) -> Result<wire::ListPartsReply, Failure> {
+        let reply = self.scan_in_turn(sender, |state, kv| uploads::list_parts(state, kv, list)).await?;
         if list.is_sign_of_life {
             // The id is copied, so that the whole request does not stay in memory.
             self.signs_of_life.0.lock().insert(Bytes::copy_from_slice(&list.upload), self.env.clock().now());

@@ -4,6 +4,7 @@ use env::{Clock, DaemonEnv};
 use proto::wire::portal_reply::Answer;
 use proto::{Failure, wire};
 
+use super::changes::Sender;
 use super::service::ServerState;
 use crate::state::{portal, tenants};
 
@@ -14,8 +15,9 @@ impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn list_buckets(
         &self,
         list: &wire::ListBuckets,
+        sender: &Sender,
     ) -> Result<wire::ListBucketsReply, Failure> {
-        let mut reply = self.scan(|state, kv| tenants::list_buckets(state, kv, list)).await?;
+        let mut reply = self.scan_in_turn(sender, |state, kv| tenants::list_buckets(state, kv, list)).await?;
         self.mark_open(&list.tenant, &mut reply.buckets);
         Ok(reply)
     }

@@ -125,7 +125,7 @@ impl MetaState {
             // The command is not finished, and comes again under the same id.
             Ok(Outcome::Done(false)) => return result,
             // Other rows answer this command, which changes nothing however often it arrives.
-            Ok(_) if tx.is_repeat && self.level() >= Level::FREE_REPEATS => return result,
+            Ok(_) if tx.needs_no_stored_reply && self.level() >= Level::FREE_REPEATS => return result,
             Ok(result) => wire::Outcome { outcome: Some(result.clone()) },
             // The caller takes this refusal for the end of the command, so an earlier attempt that arrives late must not find the
             // condition true.

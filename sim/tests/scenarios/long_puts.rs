@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{Bucket, GetOptions, Precondition, PutError, PutOptions, Resumed, Source, SourceError};
+use env::{Env, Spawn};
 use placement::SlotState;
+use proto::wire::UploadKind::{Resumable, SlowPut};
 use proto::{ErrorCode, ObjectKey, wire};
 use sim::history::{ValueId, content};
-use sim::world::cluster::Cluster;
+use sim::world::cluster::{Cluster, TENANT};
 use sim::world::oracle;
+use sim::world::plan::Plan;
 use simhost::{Death, SimEnv, World};
 
 use crate::small::*;
@@ -34,6 +37,15 @@ impl Source for Slow {
         content::fill(ValueId(1), self.range.start, &mut piece);
         self.range.start += piece.len() as u64;
         Ok((!piece.is_empty()).then(|| piece.into()))
+    }
+}
+
+/// One source after another.
+struct Chained(Slow, Slow);
+
+impl Source for Chained {
+    async fn read(&mut self, max: usize) -> Result<Option<Bytes>, SourceError> {
+        if self.0.range.is_empty() { self.1.read(max).await } else { self.0.read(max).await }
     }
 }
 
@@ -86,18 +98,63 @@ fn shards_on_disks(cluster: &Cluster) -> usize {
     oracle::disks(cluster).by_uuid.values().map(|disk| disk.survey.shards.len()).sum()
 }
 
-/// Each hour the leader dies and a slot of each group moves. The object has its lock, and its condition is checked at the end.
-#[test]
-fn a_put_takes_a_day() {
-    let mut plan = plan(6);
-    plan.metas = 3;
-    // Fewer heartbeats let the day pass sooner.
+/// Fewer heartbeats let hours pass sooner.
+fn plan_for_hours(racks: usize) -> Plan {
+    let mut plan = plan(racks);
     let timing = &mut plan.tunables;
     (timing.raft_heartbeat, timing.election_min, timing.election_max) =
         (5 * SECOND, 10 * SECOND, 15 * SECOND);
     (timing.node_heartbeat, timing.suspect_after, timing.down_after) =
         (20 * SECOND, 60 * SECOND, 120 * SECOND);
     (timing.disk_retry, timing.timeout) = (600 * SECOND, 120 * SECOND);
+    plan
+}
+
+/// Three uploads get no part for seven hours. The leader aborts that of the dead put, and keeps those of the running put and of the
+/// resumable one.
+#[test]
+fn the_leader_aborts_the_upload_of_a_dead_put() {
+    scenario_within(9 * HOUR, plan_for_hours(3), async |cluster, world| {
+        let bucket = bucket(cluster).await;
+        // After the first half, a byte arrives in each five minutes.
+        let trickle =
+            || Slow { world: world.clone(), range: SIZE / 2..SIZE / 2 + 90, piece: 1, pause: 300 * SECOND };
+        let source = || Chained(Slow { range: 0..SIZE / 2, ..stalling(world) }, trickle());
+        let host = world.add_host("dying", format!("tenant/{TENANT}").parse().unwrap());
+        let env = host.boot();
+        let client =
+            client::Cluster::connect(env.clone(), client::Options::new(cluster.meta_addresses())).await;
+        let own = client.unwrap().tenant(bucket.tenant().clone()).bucket(bucket.name().clone());
+        let resumable =
+            own.create_resumable(&"resumable".parse().unwrap(), Default::default()).await.unwrap();
+        let (first, second) = (source(), source());
+        env.spawn().spawn("puts", async move {
+            let key = "dead".parse().unwrap();
+            drop(futures_util::join!(own.put(&key, first, patient()), resumable.put(second, patient())));
+        });
+        let kinds = async || {
+            let list = wire::ListUploads { with_hidden: true, with_details: true, ..Default::default() };
+            let uploads = bucket.uploads(list).await.unwrap().uploads;
+            Vec::from_iter(uploads.into_iter().map(|upload| upload.details.unwrap().kind()))
+        };
+        let watch = async {
+            world.sleep(HOUR / 4).await;
+            host.kill(Death::Process);
+            world.sleep(5 * HOUR).await;
+            assert_eq!(kinds().await, [SlowPut, SlowPut, Resumable]);
+            world.sleep(2 * HOUR).await;
+            assert_eq!(kinds().await, [SlowPut, Resumable]);
+        };
+        let key = key();
+        let (put, ()) = futures_util::join!(bucket.put(&key, source(), patient()), watch);
+        assert_stored(&bucket, put.unwrap().size).await;
+    });
+}
+
+/// Each hour the leader dies and a slot of each group moves. The object has its lock, and its condition is checked at the end.
+#[test]
+fn a_put_takes_a_day() {
+    let plan = Plan { metas: 3, ..plan_for_hours(6) };
     scenario_within(26 * HOUR, plan, async |cluster, world| {
         let bucket = bucket(cluster).await;
         bucket

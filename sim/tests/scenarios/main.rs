@@ -4,6 +4,7 @@
 
 mod calls;
 mod catch_up;
+mod fairness;
 mod import;
 mod keys;
 mod long_puts;

@@ -235,7 +235,7 @@ impl MetaState {
             if tx.now.since(Timestamp::from_millis(modified_ms)) > Duration::from_millis(COMPLETED_MS) {
                 return Err(missing(id));
             }
-            tx.is_repeat = true;
+            tx.needs_no_stored_reply = true;
             return Ok(Outcome::CompleteUpload(completed));
         }
         let bucket = BucketId(upload.bucket);

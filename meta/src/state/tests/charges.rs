@@ -70,8 +70,12 @@ impl Run {
             cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: level.number() }));
         }
         cluster.done(Action::NoteVault(message!(NoteVault, vault: "vault-1")));
+        // Under this code, an extent may miss a slot at its commit.
+        let Action::CreateProfile(profile) = cluster.profile("rs-2-2") else { panic!("another action") };
+        cluster.done(Action::CreateProfile(wire::CreateProfile { m: 2, ..profile }));
         let member = cluster.new_member("claire", wire::PortalRole::Administrator);
         let mut run = Self { cluster, member, percent, count: 0 };
+        send!(run, SetBucketProfile, profile: "rs-2-2");
         send!(run, SetBucket, versioning: i32::from(wire::Versioning::Enabled));
         send!(run, SetBucketLock, default_retention: wire::DefaultRetention::default());
         run
@@ -101,8 +105,10 @@ impl Run {
 
     /// Many tiny extents, each of which misses a slot.
     fn extents(&mut self) -> Vec<wire::Extent> {
-        let one = self.cluster.extents("k", &[1]).unwrap().extents.remove(0);
-        (0..40).map(|_| wire::Extent { id: self.cluster.extent_id(), missing: 1, ..one.clone() }).collect()
+        let one = self.cluster.extents("k", &[100_000]).unwrap().extents.remove(0);
+        (0..40)
+            .map(|_| wire::Extent { id: self.cluster.extent_id(), length: 1, missing: 1, ..one.clone() })
+            .collect()
     }
 
     fn put_inline(&mut self) {
@@ -192,7 +198,7 @@ impl Run {
 
     fn create_bucket(&mut self) -> String {
         let name = format!("b{}b", self.text(61));
-        let create = self.cluster.bucket(&name, "rs-2-1");
+        let create = self.cluster.bucket(&name, "rs-2-2");
         assert_eq!(self.cluster.send("NIGHTLY", create), None);
         name
     }
@@ -229,16 +235,24 @@ impl Run {
 
     fn hold(&mut self) {
         let key = self.put_extents();
-        for hold in [true, false] {
-            send!(self, SetLock, key: key, hold: hold);
-        }
+        send!(self, SetLock, key: key, hold: true);
     }
 
+    /// The retention belongs to another bucket, so that the versions in `b` can be deleted.
     fn set_default_retention(&mut self) {
-        self.count += 1;
-        let mode = i32::from(wire::LockMode::Governance);
-        let default = message!(DefaultRetention, mode: mode, period_ms: (1 + self.count as u64 % 2) * DAY_MS);
-        send!(self, SetBucketLock, default_retention: default);
+        let (bucket, ids) = (self.create_bucket(), [(); 2].map(|()| self.cluster.command_id()));
+        let default = message!(DefaultRetention, mode: wire::LockMode::Governance, period_ms: DAY_MS);
+        let versioning = i32::from(wire::Versioning::Enabled);
+        for action in [
+            Action::SetBucket(
+                message!(SetBucket, tenant: "t", bucket: bucket, command_id: ids[0], versioning: versioning),
+            ),
+            Action::SetBucketLock(
+                message!(SetBucketLock, tenant: "t", bucket: bucket, command_id: ids[1], default_retention: default),
+            ),
+        ] {
+            assert_eq!(self.cluster.send("NIGHTLY", action), None);
+        }
     }
 
     fn sign_in(&mut self) {
