@@ -7,6 +7,7 @@ mod costs;
 mod heal;
 mod idle;
 mod load;
+mod neighbours;
 mod network;
 mod rack;
 mod rebalance;
@@ -107,6 +108,11 @@ enum Command {
         #[arg(allow_hyphen_values = true)]
         options: Vec<String>,
     },
+    /// Measure a modest tenant beside slow readers, slow writers, huge listings, batches of deletes, tiny puts and repeated
+    /// requests of another tenant. Needs root, unless it is simulated.
+    ///
+    /// Goal: no operation of either tenant fails, and the p99 of the modest one is at most twice its p99 alone.
+    Neighbours(neighbours::Arguments),
     /// Simulate the reference cluster of 290 disks on a busy evening: a disk, a node and a rack die, and a node is added.
     Rehearsal,
     /// Compare one shard store with fio in the same directory: bandwidth, rates, flushes, latency, starts.
@@ -157,6 +163,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         }
         Command::Costs => costs::run(&programs()?, &dir)?,
         Command::S3 { options } => s3::run(options, programs, &dir)?,
+        Command::Neighbours(arguments) => neighbours::run(arguments, profile, &dir)?,
         Command::Rack => rack::run(&programs()?, &dir)?,
         Command::Idle => idle::run(&programs()?, &dir)?,
         Command::Codec(arguments) => codec::run(arguments)?,

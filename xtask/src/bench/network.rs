@@ -39,13 +39,13 @@ pub(super) fn run(load: Load, bin: &Path, dir: &Path) -> anyhow::Result<()> {
 }
 
 /// Two new network namespaces with a virtual Ethernet cable between them. Dropping the link removes them.
-struct Link {
-    servers: String,
-    clients: String,
+pub(super) struct Link {
+    pub(super) servers: String,
+    pub(super) clients: String,
 }
 
 impl Link {
-    fn new(packet_bytes: u32) -> anyhow::Result<Self> {
+    pub(super) fn new(packet_bytes: u32) -> anyhow::Result<Self> {
         let [servers, clients] =
             ["servers", "clients"].map(|side| format!("cadole-{side}-{}", std::process::id()));
         let link = Self { servers, clients };
@@ -62,6 +62,16 @@ impl Link {
         // A development cluster listens on 127.0.0.1. Clients have no loopback, and reach that address over the cable.
         ip(&format!("-n {clients} route add 127.0.0.1 via 192.0.2.1"))?;
         Ok(link)
+    }
+
+    /// Limits both directions to a rate in the notation of `tc`, such as `100mbit`.
+    pub(super) fn limit(&self, rate: &str) -> anyhow::Result<()> {
+        for side in [&self.servers, &self.clients] {
+            ip(&format!(
+                "netns exec {side} tc qdisc add dev cable root tbf rate {rate} burst 128k latency 100ms"
+            ))?;
+        }
+        Ok(())
     }
 }
 
