@@ -88,6 +88,8 @@ enum Command {
         #[arg(long)]
         trace: bool,
     },
+    /// Measures the latency of a modest tenant, alone and beside each of six greedy loads.
+    Neighbours(sim::run::neighbours::Options),
     /// Lists checkers, faults, planted bugs or rare situations, one on each line.
     List {
         /// The kind of items to list.
@@ -228,11 +230,26 @@ fn main() -> ExitCode {
                 }
             }
         }
+        Command::Neighbours(options) => measure_neighbours(&options),
         Command::List { what } => {
             say(&list(what));
             ExitCode::SUCCESS
         }
     }
+}
+
+fn measure_neighbours(options: &sim::run::neighbours::Options) -> ExitCode {
+    let story = if options.trace { whole_story() } else { TraceOutput::Off };
+    match sim::run::neighbours::measure(options, story) {
+        Ok(report) => {
+            say(&report.to_string());
+            if report.failures().is_empty() {
+                return ExitCode::SUCCESS;
+            }
+        }
+        Err(error) => drop(writeln!(std::io::stderr(), "the measurement has failed: {error}")),
+    }
+    ExitCode::from(Kind::Liveness.exit_status())
 }
 
 fn whole_story() -> TraceOutput {
