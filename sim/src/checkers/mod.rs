@@ -6,6 +6,7 @@
 
 mod admin_states;
 pub(crate) mod attack;
+mod charges;
 mod clocks;
 mod commands;
 mod convergence;
@@ -14,6 +15,7 @@ mod drains;
 mod durability;
 mod durable_replies;
 mod epochs;
+mod fairness;
 mod levels;
 mod lifetime;
 mod linearizability;
@@ -59,6 +61,7 @@ use crate::world::verdict::{AVAILABILITY, MAINTENANCE, RESTORED};
 pub use convergence::healing;
 pub(crate) use convergence::whole_again;
 pub use corrupt_disks::serve_corrupt_disks;
+pub(crate) use fairness::fairness;
 pub use lifetime::lifetime;
 pub(crate) use placement::check_spread;
 pub use refusals::refusals;
@@ -434,6 +437,18 @@ pub const TABLE: &[Checker] = &[
         "checkers/tenancy/",
     ),
     checker(
+        fairness::NAME,
+        "beside a greedy tenant, each operation of a modest one ends within a time that follows from the latencies, and those of the greedy one succeed",
+        "many tenants share one cluster, and some have slow links",
+        "checkers/fairness.rs",
+    ),
+    checker(
+        charges::NAME,
+        "the charges of the tenants cover all metadata that tenants have caused, and no more than exists",
+        "with rows that count for nobody, one tenant could fill the volumes of all",
+        "checkers/charges.rs",
+    ),
+    checker(
         convergence::NAME,
         "after the last fault, all shards are complete, in legal places and without leftovers within a time limit, and all metadata servers agree",
         "the cluster must repair itself without an operator",
@@ -531,6 +546,7 @@ impl Watchers {
         let all = oracle::rows(cluster);
         self.raft.check(cluster, &all);
         let Some(latest) = &all.into_iter().find_map(Rows::load) else { return };
+        charges::check(cluster, latest);
         self.epochs.check(cluster, latest);
         placement::check(cluster, latest);
         plans::check(cluster, latest, self.samples);
@@ -569,6 +585,8 @@ pub async fn audit(cluster: &Arc<Cluster>) {
         let disks = oracle::disks(cluster);
         promised::check(cluster, latest, &disks);
         log_alone::check_all(cluster, &disks);
+        charges::check(cluster, latest);
+        charges::check_shares(cluster, latest);
         tenancy::check(cluster, latest);
         rules::journeys(cluster, &latest.rows, LAST_JOURNEYS);
         if !cluster.plan.beyond {

@@ -84,6 +84,7 @@ fn perform(fault: &Fault<'_>) -> Outcome {
         | FaultClass::Portal
         | FaultClass::Prove
         | FaultClass::Recode
+        | FaultClass::Greedy
         | FaultClass::Reports => Outcome::Nobody,
         FaultClass::AllClocksJump => clocks::jump_all(fault),
         FaultClass::MetaRestore => restores::restore(fault),

@@ -12,11 +12,13 @@
 //! * `source`: the bytes of puts, which may arrive slowly, or never.
 //! * `running`: the operations in progress, and their time limits. `workload`: the state that all clients share.
 //! * [`gateway`]: the load on an S3 gateway. [`import`]: an import from another S3 store. `portal`: members of the portal.
+//! * `greedy`: a tenant with many requests in flight, and a slow link.
 
 mod availability;
 mod choice;
 mod client;
 pub mod gateway;
+pub(crate) mod greedy;
 pub mod import;
 mod list;
 pub(crate) mod portal;

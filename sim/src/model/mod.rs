@@ -13,6 +13,7 @@
 //! | `approvals`, `time` | protection: two persons; security: certificates and the guards of time |
 //! | `keys` | encryption |
 //! | `disks` | routine tasks; clusterctl: tasks |
+//! | [`charges`] | the metadata of each tenant |
 //! | `audit` | protection: audit |
 //!
 //! A [`Replica`] applies each command to the model and to the production state machine, and compares them. [`Draw`] makes
@@ -61,6 +62,7 @@ pub(crate) use {call, ensure, message};
 mod approvals;
 mod audit;
 mod buckets;
+pub(crate) mod charges;
 mod disks;
 pub(crate) mod draw;
 mod extensions;

@@ -16,6 +16,7 @@ use proto::wire::precondition::Condition;
 use proto::{TaskId, wire};
 use simhost::kv::ScratchKv;
 
+use super::charges::{Changes, Growth};
 use super::restore::{Past, purged_ms};
 use super::state::Watch;
 use super::step::{Notes, Step, Stop};
@@ -50,6 +51,7 @@ pub(crate) struct Replica {
 /// The rows that a command has written.
 #[derive(Default)]
 struct Written {
+    changes: Changes,
     records: Vec<wire::AuditRecord>,
     /// The buckets whose settings, versions or uploads have changed.
     buckets: BTreeSet<u32>,
@@ -134,6 +136,7 @@ impl Replica {
             if old == new {
                 continue;
             }
+            written.changes.insert((table, key.clone()), [old.clone(), new.clone()]);
             written.has_changes |= ![t::TOTALS, t::COMMANDS, t::PORTAL].contains(&table);
             written
                 .effects
@@ -168,6 +171,10 @@ impl Replica {
         written: &Written,
     ) -> Checked {
         let action = command.action.as_ref().ok_or("a command has no action")?;
+        if self.state.level >= 5 {
+            Growth { changes: &written.changes, before: &self.state, after: &self.stored }
+                .check(command, action)?;
+        }
         if refusal_of(outcome).is_some() {
             // The portal counts a member's refused act, and shows it to the tenant.
             let is_record = |table| table == t::PORTAL && matches!(outcome, Outcome::PortalAct(_));
@@ -311,6 +318,10 @@ impl Step<'_> {
                 self.state.versions.clone_from(&new.versions);
                 self.state.deleted.clone_from(&new.deleted);
             }
+            // From level 5 on, a refusal that leaves no trace in the portal is not remembered.
+            let has_trace = written.changes.keys().any(|(table, _)| *table == t::PORTAL);
+            self.notes.leaves_id_unused =
+                self.state.level >= 5 && refusal_of(self.outcome).is_some() && !has_trace;
             let State { tenants, watches, keys, buckets, settings, tasks, .. } = self.found.clone();
             *self.state = State { tenants, watches, keys, buckets, settings, tasks, ..self.state.clone() };
             return Ok(());
@@ -354,6 +365,8 @@ fn effect(table: env::Table, key: &[u8], row: &Option<Bytes>) -> Checked<Option<
         t::TENANTS => {
             Some(wire::TenantRow { audit_usage: None, ..Message::decode(row)? }.encode_to_vec().into())
         }
+        // Each command drops expired outcomes and records, and refunds them.
+        t::TOTALS if key != t::totals_key() => None,
         t::TOTALS => {
             let rest = wire::Totals {
                 cluster_time_ms: 0,

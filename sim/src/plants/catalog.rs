@@ -1,6 +1,6 @@
 //! The planted bugs, each with its recipe. Bugs with the same recipe share their control, the run without a bug.
 
-use super::{DisabledGuard, Mechanism, Plant, attack, hardware, log, recode, tasks, vault, wire};
+use super::{DisabledGuard, Mechanism, Plant, attack, hardware, log, recode, tasks, tenants, vault, wire};
 
 /// Clients work without any fault.
 const PLAIN: &str = "small,storm-only";
@@ -543,6 +543,19 @@ pub const ALL: &[Plant] = &[
         "a recoding goes on although the disks are more than 75 % full",
         Mechanism::Request(recode::recoding_ignores_room),
         "small,storm-only,metas=1,recode,keys=1000,size-kb=1000,storm-s=45",
+    ),
+    plant(
+        "reads-share-a-queue",
+        "a gateway names the same tenant in all its reads, so that its tenants take no turns at the nodes",
+        Mechanism::Request(tenants::reads_share_a_queue),
+        // On three disks, a get cannot go around those that the slow reader keeps busy.
+        "small,metas=1,racks=3,parity=1,greedy,slow-readers,storm-s=1,grace-s=0,healing-s=90",
+    ),
+    plant(
+        "replies-uncharged",
+        "the stored replies of commands are charged to nobody",
+        Mechanism::Hardware(tenants::replies_uncharged),
+        PLAIN,
     ),
 ];
 

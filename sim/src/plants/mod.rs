@@ -10,6 +10,7 @@ mod hardware;
 mod log;
 mod recode;
 mod tasks;
+mod tenants;
 mod vault;
 mod wire;
 

@@ -5,7 +5,8 @@
 //! 3. Calm: the faults end, the remaining machines return, and the load ends. Operators recover the victim of an attack. Some clients
 //!    send and receive invalid messages, and daemons stop if the cluster allows it.
 //! 4. Healing: the cluster must be whole within [`HEALING_LIMIT`], and later also without suspect machines.
-//! 5. Inspection: proofs, scrubs, the status and invalid requests, and copies of disks that are damaged and served.
+//! 5. Inspection: proofs, scrubs, a modest tenant beside a greedy one, the status and invalid requests, and copies of disks that are
+//!    damaged and served.
 //! 6. Incident: an intruder changes the objects of all loads, and their tenant is restored.
 //! 7. Audit: every object and every disk is read, and everything is checked.
 //! 8. The metadata is lost, and operators restore a backup, salvage the later objects, and get the vault's copies. Or the vault takes
@@ -16,6 +17,7 @@
 mod attack;
 mod byzantine;
 mod incident;
+pub mod neighbours;
 mod options;
 mod recode;
 pub mod rehearsal;
@@ -29,6 +31,7 @@ use std::time::Duration;
 
 use futures_util::future::OptionFuture;
 use proto::ErrorCode;
+use proto::limits::SHARD_BYTES_MAX;
 use proto::text::with_causes;
 use proto::wire::OnFullDisks;
 use proto::wire::change_request::Change;
@@ -38,7 +41,7 @@ use crate::checkers::rules::Guests;
 use crate::checkers::{self, proofs, reports, tap};
 use crate::faults::{self, late};
 use crate::load::import::{self, Importer};
-use crate::load::{self, gateway};
+use crate::load::{self, gateway, greedy};
 use crate::model::Checked;
 use crate::plants;
 use crate::world::cluster::Cluster;
@@ -146,6 +149,10 @@ pub fn plan_of(options: &RunOptions) -> Plan {
         // Two sites and their copies take three times as long to simulate.
         (plan.storm, plan.load.size_max) = (plan.storm / 2, plan.load.size_max.min(VAULT_BYTES_MAX));
     }
+    if plan.has(FaultClass::Greedy) {
+        // Nodes get the least memory, since the small objects of a run would never fill more.
+        plan.tunables.bytes_in_flight = SHARD_BYTES_MAX as u64;
+    }
     if plan.has(FaultClass::Rotation) {
         plan.storm += ROTATION_TIME;
     }
@@ -169,6 +176,9 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
     let checks = (!plan.focus.is_alone).then(|| (checkers::watch(cluster), checkers::rules::start(cluster)));
     let load = plan.has(FaultClass::Clients).then(|| load::start(cluster));
     let gateway = gateway::start(cluster);
+    if plan.has(FaultClass::Greedy) {
+        greedy::start(cluster);
+    }
     world.event(None, "phase", &[2], || "storm".to_owned());
     let storm = async {
         faults::storm(cluster, |number| options.skips(number)).await;
@@ -223,6 +233,9 @@ async fn found(
     cluster.found().await?;
     checkers::check_spread(cluster);
     recode::found(cluster).await?;
+    if plan.has(FaultClass::Greedy) {
+        greedy::found(cluster).await?;
+    }
     if plan.purges_early && oracle::latest(cluster).is_some_and(|latest| latest.machine.has_ledgers()) {
         cluster.admin().await?.request_change(Change::OnFullDisks(OnFullDisks::PurgeEarly.into())).await?;
     }
@@ -289,6 +302,7 @@ async fn heal_and_audit(
     }
     proofs::after_healing(cluster).await;
     checkers::scrub(cluster).await;
+    checkers::fairness(cluster).await;
     checkers::lifetime(cluster).await;
     checkers::status(cluster).await;
     checkers::refusals(cluster).await;

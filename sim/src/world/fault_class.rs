@@ -177,6 +177,8 @@ classes! {
     Reports = "reports",
     /// An operator gives a bucket or a whole profile another erasure code.
     Recode = "recode",
+    /// A tenant keeps many requests in flight, some of them over a slow link.
+    Greedy = "greedy",
 }
 
 impl FaultClass {

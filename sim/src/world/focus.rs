@@ -22,6 +22,8 @@ pub struct Focus {
     pub(crate) has_hard_scrub: bool,
     /// Each ambush kills the process of a node when it has created a segment.
     pub(crate) ambushes_new_segments: bool,
+    /// The greedy tenant only reads over its slow link while a modest one is timed.
+    pub(crate) has_slow_readers: bool,
     /// The lies of a Byzantine server, in their order.
     pub(crate) lies: Vec<Lie>,
     /// The orders among which operators choose during an attack.

@@ -570,7 +570,7 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
         let share = if class.is_by_operator() { share.max(OPERATOR_SHARE_PPM) } else { share };
         let share = match class {
             FaultClass::LyingMeta => 100_000,
-            FaultClass::Ransomware => 350_000,
+            FaultClass::Ransomware | FaultClass::Greedy => 350_000,
             FaultClass::AllClocksJump | FaultClass::MetaRestore => 200_000,
             FaultClass::Vault => 180_000,
             FaultClass::Gateway if faults.contains_key(&FaultClass::Vault) => 800_000,

@@ -27,6 +27,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("a proof met a shortfall", "a shard was absent or damaged from its beginning to its end"),
     ("health was asked about a dead node", "the node had been dead for as long as a leader needs to notice"),
     ("slots waited for a node in maintenance", "for longer than the cluster waits for a disk"),
+    ("a modest tenant was timed beside a greedy one", "in the healed cluster"),
     ("health named a lasting fault", "it was the only one, in a healthy cluster"),
     ("disks failed during a paused drain", "as many as the data tolerates, while slots were moving"),
     ("the transfer of a snapshot broke", "between two of its pieces"),

@@ -100,6 +100,9 @@ pub const SETTINGS: &[Setting] = &[
     switch("hard-scrub", "the last scrub is slow, and follows repairs beside wrong shards", |plan, _| {
         plan.focus.has_hard_scrub = true;
     }),
+    switch("slow-readers", "the modest tenant is timed beside reads over a slow link", |plan, _| {
+        plan.focus.has_slow_readers = true;
+    }),
     switch("at-new-segments", "each ambush kills a node that has just created a segment", |plan, _| {
         plan.focus.ambushes_new_segments = true;
     }),
