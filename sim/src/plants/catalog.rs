@@ -296,7 +296,8 @@ pub const ALL: &[Plant] = &[
         "readings-forgotten",
         "what a node has read is not kept for the time after a restart",
         Mechanism::Hardware(log::readings_forgotten),
-        SCRUB,
+        // A node may read its shards again once half of the period has passed, which would hide the bug.
+        "small,metas=1,scrub=60000,hard-scrub,storm-s=1,grace-s=0,audit-s=120",
     ),
     plant(
         "may-always-stop",
