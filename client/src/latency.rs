@@ -10,6 +10,8 @@ const HEDGE_UNKNOWN: Duration = Duration::from_millis(250);
 const HEDGE_MIN: Duration = Duration::from_millis(50);
 /// Longest hedge delay.
 const HEDGE_MAX: Duration = Duration::from_secs(1);
+/// Longest hedge delay on a full link, where a stripe takes up to two seconds, and further shards would only add to that.
+const HEDGE_ON_FULL_LINK_MAX: Duration = Duration::from_secs(5);
 /// The hedge delay as a multiple of the median latency.
 const HEDGE_MEDIANS: u32 = 3;
 
@@ -32,7 +34,7 @@ impl Latencies {
     }
 
     /// How long to wait for a shard before other shards are asked as well: three times the median latency.
-    pub(crate) fn hedge_delay(&self) -> Duration {
+    pub(crate) fn hedge_delay(&self, is_link_full: bool) -> Duration {
         if self.recent.is_empty() {
             return HEDGE_UNKNOWN;
         }
@@ -41,7 +43,8 @@ impl Latencies {
         sorted.copy_from_slice(&self.recent);
         let middle = sorted.len() / 2;
         let (_, median, _) = sorted.select_nth_unstable(middle);
-        median.saturating_mul(HEDGE_MEDIANS).clamp(HEDGE_MIN, HEDGE_MAX)
+        let longest = if is_link_full { HEDGE_ON_FULL_LINK_MAX } else { HEDGE_MAX };
+        median.saturating_mul(HEDGE_MEDIANS).clamp(HEDGE_MIN, longest)
     }
 }
 
@@ -53,17 +56,17 @@ mod tests {
     #[test]
     fn the_wait_follows_the_median() {
         let mut latencies = Latencies::default();
-        assert_eq!(latencies.hedge_delay(), HEDGE_UNKNOWN);
+        assert_eq!(latencies.hedge_delay(false), HEDGE_UNKNOWN);
         latencies.add(Duration::from_millis(1));
-        assert_eq!(latencies.hedge_delay(), HEDGE_MIN);
+        assert_eq!(latencies.hedge_delay(false), HEDGE_MIN);
         for _ in 0..RECENT {
             latencies.add(Duration::from_millis(40));
         }
         latencies.add(Duration::from_secs(30));
-        assert_eq!(latencies.hedge_delay(), Duration::from_millis(120));
+        assert_eq!(latencies.hedge_delay(false), Duration::from_millis(120));
         for _ in 0..RECENT {
             latencies.add(Duration::from_secs(30));
         }
-        assert_eq!(latencies.hedge_delay(), HEDGE_MAX);
+        assert_eq!(latencies.hedge_delay(false), HEDGE_MAX);
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use env::fair::{Gates, Held, Pass, Width};
 use env::{Clock, Monotonic};
+use futures_util::future::poll_immediate;
 
 /// A stripe of at most this length does not wait, and does not count.
 const SHORT_BYTES_MAX: u64 = 128 << 10;
@@ -58,12 +59,14 @@ pub(crate) struct InFlight<C: Clock> {
     pass: Option<Pass<Direction, Flight, C>>,
     /// The beginning of the stripe's time limit: that of its wait, or the last arrival of another stripe during that wait.
     pub(crate) since: Monotonic,
+    /// The stripe had to wait, so the link is full. Slow answers then say little about their disks.
+    pub(crate) has_waited: bool,
 }
 
 impl<C: Clock> InFlight<C> {
     /// A stripe that the link does not limit.
     pub(crate) fn uncounted(since: Monotonic) -> Self {
-        Self { pass: None, since }
+        Self { pass: None, since, has_waited: false }
     }
 
     /// Ends a stripe that has arrived.
@@ -101,6 +104,9 @@ impl<C: Clock> Link<C> {
             return InFlight::uncounted(since);
         }
         let mut entering = pin!(self.gates.enter(direction, bytes));
+        if let Some(pass) = poll_immediate(entering.as_mut()).await {
+            return InFlight { pass: Some(pass), since, has_waited: false };
+        }
         loop {
             let patience = since.after(timeout / 3 * 2).since(self.clock.now());
             let pass = self.clock.timeout(patience, entering.as_mut()).await.ok();
@@ -110,7 +116,7 @@ impl<C: Clock> Link<C> {
                 note_progress();
             }
             if pass.is_some() || arrival.is_none() {
-                return InFlight { pass, since };
+                return InFlight { pass, since, has_waited: true };
             }
         }
     }

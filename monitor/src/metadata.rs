@@ -62,7 +62,9 @@ impl RowKind {
             Self::Replies => {
                 format!("stored replies go after an hour, and no purge frees them, so {slow_down}")
             }
-            Self::Uploads => format!("abort needless uploads: clusterctl --tenant {tenant} upload ls"),
+            Self::Uploads => format!(
+                "the rows of completed uploads go after a week; abort needless open ones: clusterctl --tenant {tenant} upload ls"
+            ),
             Self::Audit | Self::Feed => format!("no purge frees these rows, so {slow_down}"),
         }
     }

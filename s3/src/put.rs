@@ -152,7 +152,9 @@ impl<E: Env> RequestContext<E> {
         expected: ExpectedBody,
     ) -> Result<PutResult, Error> {
         let target = self.check_put(bucket, key, &attributes, &condition, expected.size).await?;
-        let transfer = self.begin_put(expected.size.or(expected.size_max)).await?;
+        // A long form says too little about its file, whose first bytes are then read before the memory for its stripes is known.
+        let length = expected.size.or(expected.size_max.filter(|bytes| *bytes < BOUND_AS_HINT_MAX));
+        let transfer = self.begin_put(length).await?;
         let target = target.borrowing_from(transfer.memory());
         match self.write_object(&target, transfer.of(source), attributes, expected).await {
             Err(error) if error.code == Code::PreconditionFailed => Err(conflict(&target, &condition).await),

@@ -55,14 +55,14 @@ impl<E: Env> Fetch<E> {
     pub(crate) async fn run(self) -> Fetched {
         let in_flight =
             self.session.enter_link(Direction::Get, self.part.range.len(), self.timeout, || {}).await;
-        let fetched = self.read_stripe(in_flight.since.after(self.timeout)).await;
+        let fetched = self.read_stripe(in_flight.since.after(self.timeout), in_flight.has_waited).await;
         if fetched.result.is_ok() {
             in_flight.arrive();
         }
         fetched
     }
 
-    async fn read_stripe(&self, deadline: Monotonic) -> Fetched {
+    async fn read_stripe(&self, deadline: Monotonic, is_link_full: bool) -> Fetched {
         let clock = self.session.env.clock();
         let group = &self.extent.group;
         let slots = SlotMask::first(group.slots()).iter();
@@ -76,7 +76,7 @@ impl<E: Env> Fetch<E> {
             match read.step() {
                 Step::Ask(asks) => {
                     asks.into_iter().for_each(|(slot, blocks)| calls.push(self.ask(slot, blocks, deadline)));
-                    hedge_at = clock.now().after(self.session.latencies().hedge_delay());
+                    hedge_at = clock.now().after(self.session.latencies().hedge_delay(is_link_full));
                 }
                 Step::Wait => {}
                 Step::Done => {
@@ -109,7 +109,7 @@ impl<E: Env> Fetch<E> {
                 }
                 Event::Hedge => {
                     read.hedge();
-                    hedge_at = clock.now().after(self.session.latencies().hedge_delay());
+                    hedge_at = clock.now().after(self.session.latencies().hedge_delay(is_link_full));
                 }
                 Event::Over => {
                     read.hedge();

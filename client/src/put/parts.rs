@@ -34,6 +34,8 @@ const FIRST_STALL: Duration = Duration::from_secs(1);
 const LAST_MOMENT: Duration = Duration::from_mins(45);
 /// The time for an abort. If it fails, the leader aborts the upload when it has been silent for hours.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time between two attempts to abort the upload of a frozen tenant.
+const FROZEN_ABORT_EVERY: Duration = Duration::from_secs(30);
 /// The time between two signs of life. A source may be so slow that it gives no stripe for hours.
 const SIGN_OF_LIFE_EVERY: Duration = Duration::from_mins(30);
 
@@ -138,13 +140,26 @@ impl<E: Env> Drop for Owner<E> {
         let session = self.session.clone();
         let under_way = session.aborts.subscribe();
         self.session.env.spawn().spawn("abort", async move {
-            let call = wire::AbortUpload { command_id: session.command_id().to_wire(), ..call };
-            if let Err(error) = session.ask_within(call, ABORT_TIMEOUT).await {
-                tracing::debug!(%error, "the upload of a put was not aborted");
-            }
+            let clock = session.env.clock();
+            let mut is_frozen = is_refused_by_freeze(&session, &call).await;
+            // A program that ends does not wait for a thaw.
             drop(under_way);
+            // The put will be repeated after the thaw, and its parts would then be in the way.
+            let give_up = clock.now().after(Duration::from_millis(SILENT_PUT_MS));
+            while is_frozen && clock.now() < give_up {
+                clock.sleep(FROZEN_ABORT_EVERY).await;
+                is_frozen = is_refused_by_freeze(&session, &call).await;
+            }
         });
     }
+}
+
+/// Sends an abort. Any other failure leaves the upload to the leader.
+async fn is_refused_by_freeze<E: Env>(session: &Session<E>, abort: &wire::AbortUpload) -> bool {
+    let call = wire::AbortUpload { command_id: session.command_id().to_wire(), ..abort.clone() };
+    let Err(error) = session.ask_within(call, ABORT_TIMEOUT).await else { return false };
+    tracing::debug!(%error, "the upload of a put was not aborted");
+    error.code() == Some(ErrorCode::Locked)
 }
 
 /// The committed parts of a put.

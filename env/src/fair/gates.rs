@@ -48,11 +48,14 @@ struct Shared<K: Ord + Clone, W: Width, C: Clock> {
 /// A request's rank, and a number that tells requests of one rank apart.
 type Place = (u64, u64);
 
+/// The bytes of a request that waits, and the way to its task.
+type Waiting<K, W, C> = (u64, oneshot::Sender<Pass<K, W, C>>);
+
 struct Gate<K: Ord + Clone, W: Width, C: Clock> {
     width: W,
     holders: BTreeSet<Place>,
     held_bytes: u64,
-    waiting: BTreeMap<Place, (u64, oneshot::Sender<Pass<K, W, C>>)>,
+    waiting: BTreeMap<Place, Waiting<K, W, C>>,
     arrivals: u64,
     moved_at: Option<Monotonic>,
 }

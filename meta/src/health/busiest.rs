@@ -87,6 +87,8 @@ impl RecentLoad {
             let [gateways, nodes, metadata] = sums.each_ref().map(|loads| loads.get(party).copied());
             tenants.extend(name_of(party).map(|name| wire::BusyTenant { name, gateways, nodes, metadata }));
         }
+        // A gateway writes a few rows of its own, which are no requests.
+        tenants.retain(|tenant| tenant.places().iter().any(|(_, load)| load.requests > 0));
         tenants.sort_by_key(|tenant| {
             Reverse(tenant.places().map(|(_, load)| u128::from(load.requests)).iter().sum::<u128>())
         });

@@ -255,6 +255,25 @@ fn an_abandoned_put_leaves_no_byte() {
     }
 }
 
+/// A freeze ends a slow put, and refuses its abort, too. The parts go soon after the thaw.
+#[test]
+fn the_parts_of_a_frozen_put_go_after_the_thaw() {
+    scenario(plan(3), async |cluster, world| {
+        let (bucket, admin, key) = (bucket(cluster).await, cluster.admin().await.unwrap(), key());
+        let freeze = async {
+            world.sleep(30 * SECOND).await;
+            admin.freeze(Some(bucket.tenant())).await.unwrap();
+        };
+        let (put, ()) = futures_util::join!(bucket.put(&key, stalling(world), patient()), freeze);
+        assert_eq!(put.unwrap_err().code(), Some(ErrorCode::Locked));
+        bucket.settle().await;
+        assert_ne!(bucket.settings().await.unwrap().upload_bytes, 0);
+        admin.thaw(Some(bucket.tenant())).await.unwrap();
+        world.sleep(40 * SECOND).await;
+        assert_eq!(bucket.settings().await.unwrap().upload_bytes, 0);
+    });
+}
+
 /// A slow put replaces an object under a quota that has no room for both. It cannot go further than a fast one.
 #[test]
 fn parts_fit_the_quota_of_their_object() {

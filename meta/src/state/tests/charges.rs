@@ -20,8 +20,10 @@ const REPEATS: usize = 12;
 /// The counters in the cluster's own rows get longer, and a group gets its row of bytes. None of that grows with the repeats.
 const UNOWNED_BYTES_MAX: u64 = 200;
 
+type Steps = fn(&mut Run);
+
 /// The name of each command that a tenant can send, and the steps that send it once.
-const COMMANDS: [(&str, fn(&mut Run)); 19] = [
+const COMMANDS: [(&str, Steps); 19] = [
     ("commit-object", Run::put_inline),
     ("commit-object", |run| drop(run.put_extents())),
     ("commit-object", |run| drop(run.upload())),
