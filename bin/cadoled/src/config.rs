@@ -567,7 +567,11 @@ mod tests {
             ("rack = \"r1\"", "rack = \"r1\"\naudit_period_s = 0", "node.audit_period_s is 0"),
             ("rack = \"r1\"", "rack = \"r1\"\nscrub_hours = \"night\"", "write for example 20-6"),
             ("rack = \"r1\"", "rack = \"r1\"\ntransfer_memory_per_disk = 24", "is 24 B: choose from 4"),
-            ("rack = \"r1\"", "rack = \"r1\"\nrepair_memory_per_disk = \"2GiB\"", "node.repair_memory_per_disk is 2"),
+            (
+                "rack = \"r1\"",
+                "rack = \"r1\"\nrepair_memory_per_disk = \"2GiB\"",
+                "node.repair_memory_per_disk is 2",
+            ),
             ("rack = \"r1\"", "rack = \"r1\"\norphan_period_s = 0", "node.orphan_period_s is 0"),
             ("rack = \"r1\"", "rack = \"r1\"\ncache = \"1MB\"", "node.cache is 976"),
             ("rack = \"r1\"", "rack = \"r1\"\ndisk_engine = \"sync\"", "expected `best` or `threads`"),
