@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
-use env::{StorageError, Table};
+use env::{KvRead, StorageError, Table};
 
 use crate::state::db::tables as t;
 
@@ -46,13 +46,25 @@ struct Row {
 }
 
 /// The value of a row before the command.
-#[derive(Clone, Debug)]
-pub(crate) enum Before {
+#[derive(Debug)]
+enum Before {
     /// The value is known; `None` when there was no row.
     Known(Option<Bytes>),
     /// The command changed the row without reading it, and no earlier command has a pending change of it. So the store still has
     /// the value.
     Stored,
+}
+
+impl Before {
+    /// The invariants, the charges and the cost all ask for the value, so it is kept once it has been read.
+    fn value(&mut self, store: &dyn KvRead, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        let value = match self {
+            Self::Known(value) => return Ok(value.clone()),
+            Self::Stored => store.get(table, key)?,
+        };
+        *self = Self::Known(value.clone());
+        Ok(value)
+    }
 }
 
 impl TouchedRows {
@@ -110,21 +122,33 @@ impl TouchedRows {
     /// Calls `visit` with each changed row: its table, its key, its value before the command, and its value now.
     pub(crate) fn for_each_change(
         &self,
-        mut visit: impl FnMut(Table, &Bytes, &Before, Option<&Bytes>) -> Result<(), StorageError>,
+        store: &dyn KvRead,
+        mut visit: impl FnMut(Table, &Bytes, Option<&Bytes>, Option<&Bytes>) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        for ((table, key), row) in self.0.borrow().iter() {
+        for ((table, key), row) in self.0.borrow_mut().iter_mut() {
             if let Some(after) = &row.change {
-                visit(table, key, &row.before, after.as_ref())?;
+                let before = row.before.value(store, table, key)?;
+                visit(table, key, before.as_ref(), after.as_ref())?;
             }
         }
         Ok(())
     }
 
-    /// The rows of a table that the command has changed.
-    pub(crate) fn changes(&self, table: Table) -> Vec<(Bytes, Before)> {
-        let touched = self.0.borrow();
-        let rows = touched.range((table, Bytes::new())..).take_while(|((other, _), _)| *other == table);
-        let changed = rows.filter(|(_, row)| row.change.is_some());
-        changed.map(|((_, key), row)| (key.clone(), row.before.clone())).collect()
+    /// The rows of a table that the command has changed, each with its value before the command.
+    pub(crate) fn changes(
+        &self,
+        store: &dyn KvRead,
+        table: Table,
+    ) -> Result<Vec<(Bytes, Option<Bytes>)>, StorageError> {
+        let mut changes = Vec::new();
+        for ((other, key), row) in self.0.borrow_mut().range_mut((table, Bytes::new())..) {
+            if *other != table {
+                break;
+            }
+            if row.change.is_some() {
+                changes.push((key.clone(), row.before.value(store, table, key)?));
+            }
+        }
+        Ok(changes)
     }
 }

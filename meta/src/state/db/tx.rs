@@ -9,7 +9,7 @@ use proto::{Timestamp, Version, wire};
 
 use crate::state::db::gaps::{Gaps, SkippingView};
 use crate::state::db::pending::Pending;
-use crate::state::db::touched_rows::{self, Before, TouchedRows};
+use crate::state::db::touched_rows::{self, TouchedRows};
 use crate::state::error::corrupt;
 use crate::state::incident::Tally;
 
@@ -139,12 +139,11 @@ impl<'a> Tx<'a> {
         &self,
         mut visit: impl FnMut(Change<'_>) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        self.touched.for_each_change(|table, key, before, after| {
-            let before = self.value_before(table, key, before.clone())?;
-            if before.as_ref() == after {
+        self.touched.for_each_change(self.kv, |table, key, before, after| {
+            if before == after {
                 return Ok(());
             }
-            visit(Change { table, key, before: before.as_ref(), after })
+            visit(Change { table, key, before, after })
         })
     }
 
@@ -160,8 +159,7 @@ impl<'a> Tx<'a> {
         table: Table,
         mut visit: impl FnMut(&Bytes, Option<M>, Option<M>) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        for (key, before) in self.touched.changes(table) {
-            let before = self.value_before(table, &key, before)?;
+        for (key, before) in self.touched.changes(self.kv, table)? {
             let after = self.view().get(table, &key)?;
             if before != after {
                 let parse = |row: Option<Bytes>| row.map(|row| decode(table, row)).transpose();
@@ -174,20 +172,13 @@ impl<'a> Tx<'a> {
     /// Whether a bucket, its settings, an object or an upload is different from what it was before the command.
     pub(crate) fn has_effect(&self) -> Result<bool, StorageError> {
         for table in touched_rows::TABLES {
-            for (key, before) in self.touched.changes(table) {
-                if self.value_before(table, &key, before)? != self.view().get(table, &key)? {
+            for (key, before) in self.touched.changes(self.kv, table)? {
+                if before != self.view().get(table, &key)? {
                     return Ok(true);
                 }
             }
         }
         Ok(false)
-    }
-
-    fn value_before(&self, table: Table, key: &[u8], before: Before) -> Result<Option<Bytes>, StorageError> {
-        match before {
-            Before::Known(row) => Ok(row),
-            Before::Stored => self.kv.get(table, key),
-        }
     }
 
     pub(crate) fn scan(
