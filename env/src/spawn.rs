@@ -20,7 +20,7 @@ pub trait Spawn: Clone + Send + Sync + 'static {
         F: Future<Output = ()> + Send + 'static;
 
     /// Runs a computation that may take seconds. The calling task waits for it, and the other tasks go on. On a simulated host,
-    /// computations take no time.
+    /// the work is done at once.
     fn compute<T>(&self, work: impl FnOnce() -> T) -> T {
         work()
     }

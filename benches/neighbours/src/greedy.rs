@@ -8,7 +8,6 @@ use client::{Bucket, Precondition};
 use env::{Clock, Env};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use proto::limits::INLINE_BYTES_MAX;
 use proto::{CommandId, ObjectKey, wire};
 
 use crate::{Case, WARM_UP, get, key, list, put, text, zeros};
@@ -16,6 +15,7 @@ use crate::{Case, WARM_UP, get, key, list, put, text, zeros};
 const LISTED_KEYS: usize = 3000;
 const LISTED_PREFIX: &str = "listed/";
 const BATCH_KEYS: usize = 1000;
+/// The first size stays in the metadata, and the second reaches the disks.
 const TINY_BYTES: [usize; 2] = [100, 5000];
 const UPLOAD_KEY: &str = "upload";
 /// The cluster only compares the digests that it is given.
@@ -46,16 +46,6 @@ impl SlowJob {
         let moved = usize::try_from(moved_bytes / Self::OBJECT_BYTES as u64).unwrap_or(usize::MAX);
         Self { objects: moved.saturating_add(Self::AT_ONCE / 2).max(Self::AT_ONCE) }
     }
-}
-
-/// How soon a worker of the greedy tenant sends its next request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pace {
-    /// At once.
-    Unlimited,
-    /// Requests that only the leader limits come in bursts, at the order of magnitude that a real leader serves. Where computing
-    /// takes no time, nothing else would bound them.
-    LikeRealLeader,
 }
 
 /// The work that the greedy tenant has done.
@@ -115,16 +105,15 @@ impl<E: Env> Greedy<E> {
     }
 
     /// Works during the warm-up and the measurement, and waits for the requests that it has begun.
-    pub async fn run(&self, pace: Pace) -> Achieved {
+    pub async fn run(&self) -> Achieved {
         let clock = self.bucket.env().clock();
         let began = clock.now();
         let results = match self.work {
             Work::SlowReads | Work::SlowWrites => self.transfer_all().await,
-            // The periods give 100 000 listed keys, 8000 deletes, 1000 puts into the metadata, or 2000 repeats in a second.
-            Work::Listings => self.repeat(16, pace, Duration::from_millis(480)).await,
-            Work::Deletes => self.repeat(8, pace, Duration::from_secs(2)).await,
-            Work::TinyPuts => self.repeat(256, pace, Duration::from_millis(130)).await,
-            Work::Repeats(_) => self.repeat(64, pace, Duration::from_millis(33)).await,
+            Work::Listings => self.repeat(16).await,
+            Work::Deletes => self.repeat(8).await,
+            Work::TinyPuts => self.repeat(256).await,
+            Work::Repeats(_) => self.repeat(64).await,
         };
         let mut achieved = Achieved { took: clock.now().since(began), ..Achieved::default() };
         for result in results {
@@ -143,30 +132,19 @@ impl<E: Env> Greedy<E> {
     }
 
     /// Runs workers until the end of the measurement. A worker stops at its first failure.
-    async fn repeat(&self, workers: usize, pace: Pace, period: Duration) -> Vec<Result<usize, String>> {
+    async fn repeat(&self, workers: usize) -> Vec<Result<usize, String>> {
         let clock = self.bucket.env().clock();
-        let began = clock.now();
-        let end = began.after(WARM_UP + self.length);
+        let end = clock.now().after(WARM_UP + self.length);
         let work = |worker| async move {
             let mut count = 0;
             let mut steps = 0;
-            let mut due = began;
             while clock.now() < end {
                 count += self.step(worker, steps).await?;
                 steps += 1;
-                if pace == Pace::LikeRealLeader && !self.waits_for_disks(worker) {
-                    due = due.after(period);
-                    clock.sleep_until(due).await;
-                }
             }
             Ok(count)
         };
         join_all((0..workers).map(work)).await
-    }
-
-    /// Whether the disks of the nodes limit a worker. It then needs no pauses, and keeps them busy all the time.
-    fn waits_for_disks(&self, worker: usize) -> bool {
-        matches!(self.work, Work::TinyPuts) && tiny_bytes(worker) > INLINE_BYTES_MAX
     }
 
     /// Does one piece of the work. Returns the number of its transfers, keys or requests.
@@ -186,17 +164,13 @@ impl<E: Env> Greedy<E> {
             }
             Work::Deletes => return delete_twice(bucket, &format!("deleted/{worker}/{number}/")).await,
             Work::TinyPuts => {
-                let content = zeros(tiny_bytes(worker));
+                let content = zeros(TINY_BYTES[worker % TINY_BYTES.len()]);
                 put(bucket, &format!("tiny/{worker}/{number}"), content).await?;
             }
             Work::Repeats(upload) => complete_upload(bucket, upload).await?,
         }
         Ok(1)
     }
-}
-
-fn tiny_bytes(worker: usize) -> usize {
-    TINY_BYTES[worker % TINY_BYTES.len()]
 }
 
 async fn fill<E: Env>(

@@ -1,7 +1,7 @@
 //! The loads of `cargo xtask bench neighbours`, which shows how much a [`Greedy`] tenant slows a [`Modest`] one.
 //!
 //! Neither a small machine nor the simulator shows the whole truth. On the first, the greedy tenant takes the cores that all servers
-//! share. In the second, computing takes no time. So the loads run on any [`env::Env`], and both print the same [`Report`].
+//! share. In the second, the time of computing is only modelled. So the loads run on any [`env::Env`], and both print the same [`Report`].
 
 mod case;
 mod greedy;
@@ -16,7 +16,7 @@ use env::Env;
 use proto::ObjectKey;
 
 pub use case::Case;
-pub use greedy::{Achieved, Greedy, Pace, SlowJob};
+pub use greedy::{Achieved, Greedy, SlowJob};
 pub use modest::{Modest, Samples};
 pub use report::Report;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::{Future, pending};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use env::{DaemonEnv, Env, Volume};
@@ -14,7 +14,7 @@ use crate::disk::{DiskDevice, SimDisks};
 use crate::kv::{KvDevice, SimKvs};
 use crate::net::SimNet;
 use crate::rng::Stream;
-use crate::world::{Owner, Task, TaskHandle, World, lock};
+use crate::world::{Owner, Processor, ProcessorSpeed, Task, TaskHandle, World, lock};
 
 /// The id of a host. 0 is the world itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,6 +56,8 @@ pub(crate) struct HostState {
     doom: Mutex<Option<PlannedDeath>>,
     operations: AtomicU64,
     parked: Mutex<Parked>,
+    /// Without one, computing takes no time.
+    pub(crate) processor: OnceLock<Arc<Processor>>,
     pub(crate) clock: Mutex<ClockState>,
     pub(crate) certificate_end: Mutex<Option<Timestamp>>,
     pub(crate) stream: Stream,
@@ -131,6 +133,7 @@ impl World {
             doom: Mutex::new(None),
             operations: AtomicU64::new(0),
             parked: Mutex::new(None),
+            processor: OnceLock::new(),
             clock: Mutex::new(ClockState::default()),
             certificate_end: Mutex::new(None),
             kvs: KvDevice::new(stream.fork("kv")),
@@ -254,6 +257,11 @@ impl Host {
     /// Returns true if the process is paused.
     pub fn is_paused(&self) -> bool {
         self.0.is_paused()
+    }
+
+    /// Lets computing take virtual time on this host. A second call has no effect.
+    pub fn limit_processor(&self, speed: ProcessorSpeed) {
+        self.0.processor.get_or_init(|| Processor::start(&self.0.world, speed));
     }
 
     /// Lets the wall clock jump.

@@ -27,4 +27,6 @@ pub use kv::{KvDevice, SimKvs};
 pub use net::{Network, SimNet};
 pub use rng::Stream;
 pub use trace::TraceOutput;
-pub use world::{Costs, Schedule, Sleep, Spent, Stuck, TaskHandle, World, WorldOptions, current_host, lock};
+pub use world::{
+    Costs, ProcessorSpeed, Schedule, Sleep, Spent, Stuck, TaskHandle, World, WorldOptions, current_host, lock,
+};

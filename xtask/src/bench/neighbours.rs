@@ -25,7 +25,7 @@ pub(super) struct Arguments {
     /// Measure the programs in this directory, such as those of a release. Only the load generator is built, as for the tests.
     #[arg(long, value_name = "DIR")]
     bin: Option<PathBuf>,
-    /// Duration of each measurement. The default is 8, and 20 in the simulator.
+    /// Duration of each measurement. The default is 8, and 10 in the simulator.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: Option<u64>,
     /// Run only these cases.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Error, anyhow, ensure};
 use clap::Parser;
-use neighbours::{Case, Greedy, Modest, Pace, Report, SlowJob};
+use neighbours::{Case, Greedy, Modest, Report, SlowJob};
 use tokio::runtime::{Builder, Runtime};
 
 use slow_client::SlowClient;
@@ -67,7 +67,7 @@ fn main() -> anyhow::Result<()> {
         let be_greedy = || match case {
             Case::SlowReaders => slow_client.get_all(),
             Case::SlowWriters => slow_client.put_all(),
-            _ => Ok(greedy_runtime.block_on(greedy.run(Pace::Unlimited))),
+            _ => Ok(greedy_runtime.block_on(greedy.run())),
         };
         let (samples, achieved) = thread::scope(|scope| {
             let neighbour = scope.spawn(be_greedy);

@@ -222,6 +222,12 @@ impl Opening {
         work(store.as_mut().ok_or_else(|| names::failed(doing, self.name()))?)
     }
 
+    fn count_rows(&self, seeks: usize, steps: usize) {
+        if let Some(processor) = self.life.host.processor.get() {
+            processor.count_rows(seeks, steps);
+        }
+    }
+
     fn event(&self, what: &'static str, numbers: &[u64; 2], story: impl FnOnce() -> String) {
         let numbers = [self.lock.number(), numbers[0], numbers[1]];
         self.life.world().event(Some(self.life.host().id()), what, &numbers, story);
@@ -236,6 +242,7 @@ impl Opening {
             return Err(names::failed("write to", self.name()));
         }
         let changes = self.device.filtered(self.name(), batch).into_changes();
+        self.count_rows(changes.len(), 0);
         let (number, bytes) = self.with_store("write to", |store| {
             let bytes = store.write(changes.clone())?;
             Ok((store.written(), bytes))
@@ -319,6 +326,7 @@ impl KvRead for SimKv {
         self.0.device.check(self.0.name(), KvDamage::Rows)?;
         let trap = self.0.device.bugs().panics_at;
         assert!(!trap.is_some_and(|end| key.ends_with(end.as_bytes())), "a planted panic");
+        self.0.count_rows(1, 0);
         self.0.with_store("read", |store| store.tables().get(table, key))
     }
 
@@ -330,7 +338,9 @@ impl KvRead for SimKv {
         limit: usize,
     ) -> Result<Vec<Row>, StorageError> {
         self.0.device.check(self.0.name(), KvDamage::Rows)?;
-        self.0.with_store("scan", |store| store.tables().scan(table, range, order, limit))
+        let rows = self.0.with_store("scan", |store| store.tables().scan(table, range, order, limit))?;
+        self.0.count_rows(1, rows.len());
+        Ok(rows)
     }
 }
 
@@ -349,6 +359,7 @@ impl SimKvSnapshot {
 
 impl KvRead for SimKvSnapshot {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        self.kv.0.count_rows(1, 0);
         self.rows("read")?.get(table, key)
     }
 
@@ -359,7 +370,9 @@ impl KvRead for SimKvSnapshot {
         order: Order,
         limit: usize,
     ) -> Result<Vec<Row>, StorageError> {
-        self.rows("scan")?.scan(table, range, order, limit)
+        let rows = self.rows("scan")?.scan(table, range, order, limit)?;
+        self.kv.0.count_rows(1, rows.len());
+        Ok(rows)
     }
 }
 

@@ -21,9 +21,12 @@ use crate::net::Network;
 use crate::rng::Stream;
 use crate::trace::{Trace, TraceOutput};
 
+mod processor;
 mod sleep;
 mod stopwatch;
 
+pub(crate) use processor::Processor;
+pub use processor::ProcessorSpeed;
 pub use sleep::Sleep;
 pub use stopwatch::Spent;
 use stopwatch::Stopwatch;
@@ -339,6 +342,11 @@ impl World {
             if owner.host.park(task) {
                 return;
             }
+            if let Some(processor) = owner.host.processor.get()
+                && !processor.admit(task)
+            {
+                return;
+            }
         }
         task.queued.store(false, Ordering::Relaxed);
         let Some(mut work) = lock(&task.work).take() else { return };
@@ -537,7 +545,7 @@ impl World {
         lock(&self.0.hosts).get(index).map_or_else(String::new, |host| host.name().to_owned())
     }
 
-    /// Puts tasks that waited for their host's pause to end back into the queue.
+    /// Puts tasks that waited for their host back into the queue.
     pub(crate) fn unpark(&self, tasks: Vec<Arc<Task>>) {
         lock(&self.0.ready).extend(tasks);
     }

@@ -3,19 +3,18 @@
 //! The daemons are the production code with its default settings, on hard disks and ports of limited speed. Unlike in the
 //! [rehearsal](super::rehearsal), each byte stands for itself, because the windows that keep tenants apart count bytes.
 //!
-//! Computing takes no virtual time. So the figures show the queues for memory, disks, links and flushes of the log, but not the
-//! time that the leader needs to apply a command or to read a listing.
+//! Each metadata server has one core of its own, so its commands and listings take time. On other hosts, computing takes none.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use client::Bucket;
 use futures_util::future::join;
-use neighbours::{Case, Greedy, Modest, Pace, Report, SlowJob};
+use neighbours::{Case, Greedy, Modest, Report, SlowJob};
 use proto::limits::SMALL_BYTES_MAX_DEFAULT;
 use simhost::disk::DiskSpeed;
 use simhost::net::NetFaults;
-use simhost::{HostId, SimEnv, TraceOutput, World, WorldOptions};
+use simhost::{HostId, ProcessorSpeed, SimEnv, TraceOutput, World, WorldOptions};
 
 use crate::world::cluster::{Cluster, PROFILE};
 use crate::world::logs;
@@ -24,6 +23,12 @@ use crate::world::plan::{NodePlan, Plan};
 /// A hard disk with 7200 revolutions a minute.
 const DISK: DiskSpeed = DiskSpeed { seek: Duration::from_millis(8), bytes_per_s: 200_000_000 };
 const DISK_BYTES: u64 = 16 << 30;
+/// With these times, the greedy tenant gets about as far as on real processes.
+const PROCESSOR: ProcessorSpeed = ProcessorSpeed {
+    poll: Duration::from_micros(20),
+    seek: Duration::from_micros(5),
+    step: Duration::from_micros(1),
+};
 /// A port of 10 Gbit/s.
 const PORT_BYTES_PER_S: u64 = 1_250_000_000;
 /// The first scrub of the empty disks ends within this time. It would disturb the measurement of the tenant alone.
@@ -35,7 +40,7 @@ const TIME_LIMIT: Duration = Duration::from_hours(3);
 #[derive(Clone, Debug, clap::Args)]
 pub struct Options {
     /// The length of each measurement, in virtual seconds.
-    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=600))]
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
     /// Runs only these cases.
     #[arg(long, value_name = "CASE", value_delimiter = ',')]
@@ -90,7 +95,7 @@ async fn play(cluster: &Arc<Cluster>, options: &Options) -> Result<Report, Strin
         if case.has_slow_link() {
             network.set_bandwidth(host, SlowJob::LINK_BYTES_PER_S);
         }
-        let (samples, achieved) = join(modest.measure(length), greedy.run(Pace::LikeRealLeader)).await;
+        let (samples, achieved) = join(modest.measure(length), greedy.run()).await;
         report.add(case, samples, achieved);
     }
     Ok(report)
@@ -102,6 +107,7 @@ fn model_hardware(cluster: &Cluster) {
     network.configure(NetFaults { spike_ppm: 0, ..NetFaults::default() });
     for meta in cluster.metas() {
         network.set_bandwidth(meta.process.host().id(), PORT_BYTES_PER_S);
+        meta.process.host().limit_processor(PROCESSOR);
     }
     for node in cluster.nodes() {
         let host = node.process.host();
