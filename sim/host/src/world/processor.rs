@@ -33,6 +33,7 @@ pub(crate) struct Processor {
 
 impl Processor {
     pub(crate) fn start(world: &World, speed: ProcessorSpeed) -> Arc<Self> {
+        #[expect(clippy::disallowed_methods, reason = "each task of the host is in this queue at most once")]
         let (queue, waiting) = mpsc::unbounded_channel();
         let processor = Arc::new(Self { speed, queue, turn: Mutex::default(), owed: Mutex::default() });
         world.spawn("processor", processor.clone().give_turns(world.clone(), waiting));
