@@ -21,7 +21,10 @@ pub mod planning;
 pub mod raft;
 pub mod recoder;
 pub mod server;
-pub mod state;
+
+#[cfg(test)]
+mod tests;
 
 pub use options::{Detection, Fullness, Options, RaftTimings, Throttle};
 pub use server::{Observer, Server, StartError, Stopped};
+pub use state;

@@ -117,6 +117,16 @@ pub struct Throttle {
 }
 
 impl Throttle {
+    /// The limits that hold: those that operators have set, or else these configured ones.
+    pub fn in_force(self, upkeep: &proto::wire::Upkeep) -> Self {
+        let set = upkeep.node_limits.unwrap_or_default();
+        Self {
+            repair_bytes_per_s: set.repair_bytes_per_s.unwrap_or(self.repair_bytes_per_s),
+            move_bytes_per_s: set.move_bytes_per_s.unwrap_or(self.move_bytes_per_s),
+            move_bytes_per_s_per_disk: set.move_bytes_per_s.map_or(self.move_bytes_per_s_per_disk, |_| 0),
+        }
+    }
+
     /// The limit of a node whose slots move to this many of its disks; 0 for no limit.
     pub fn moves_to(&self, disks: usize) -> u64 {
         match self.move_bytes_per_s {
@@ -194,7 +204,7 @@ impl Options {
             follower_reads: false,
             site: None,
             rack: None,
-            page_bytes: crate::state::cluster::maps::PAGE_BYTES,
+            page_bytes: state::map::maps::PAGE_BYTES,
             proposals_in_flight_max: 1536,
             knows: Level::NEWEST,
         }

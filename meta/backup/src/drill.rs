@@ -3,9 +3,9 @@
 use client::{Admin, GetError, GetOptions};
 use env::{Env, Snapshots};
 use meta::raft::Replica;
-use meta::state::invariants::verify;
-use meta::state::objects::get;
-use meta::state::restore::{Census, census};
+use meta::state::apply::restored::{Census, census};
+use meta::state::checks::verify;
+use meta::state::features::get;
 use proto::limits::NULL_VERSION;
 use proto::text::quoted;
 use proto::{ErrorCode, wire};

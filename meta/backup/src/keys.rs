@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use env::KvRead;
 use meta::state::MetaState;
-use meta::state::keys::census::for_each_encrypted;
+use meta::state::features::keys::census::for_each_encrypted;
 use proto::text::quoted;
 use proto::wire::{Encryption, TenantKeys};
 use s3::{KeyError, KeyId, Keychain};

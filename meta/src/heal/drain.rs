@@ -14,11 +14,11 @@ use std::ops::RangeInclusive;
 use env::StorageError;
 use placement::{Cause, Group, Health, Slot, SlotState, tolerance};
 use proto::{DiskId, GroupId, SlotIndex, wire};
+use state::MetaState;
 use wire::TaskState;
 
 use super::Round;
 use super::relieve::leaving;
-use crate::state::MetaState;
 
 /// Slots that one round checks on all disks together, and the least and the most slots that it checks on one disk.
 const SLOTS_MAX: usize = 2048;

@@ -9,10 +9,10 @@ use std::time::Duration;
 use env::Monotonic;
 use placement::{Growth, check_hardware};
 use proto::{Level, ProfileId, wire};
+use state::MetaState;
 use tracing::info;
 
 use super::rebalance;
-use crate::state::MetaState;
 
 /// The growth of profiles under one leader.
 #[derive(Clone, Debug, Default)]

@@ -4,12 +4,12 @@
 use placement::{AdminState, Disk, Health};
 use proto::limits::DAMAGED_EXTENTS_MAX;
 use proto::{Timestamp, wire};
+use state::{MetaState, damage_is_old};
 use tracing::warn;
 use wire::command::Action;
 use wire::{TaskKind, TaskState};
 
 use super::DiskConditions;
-use crate::state::{MetaState, damage_is_old};
 
 /// Commands for facts that the state already shows.
 pub(super) fn verdicts(state: &MetaState, now: Timestamp, conditions: &DiskConditions) -> Vec<Action> {

@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use env::Monotonic;
 use proto::{Timestamp, wire};
+use state::MetaState;
 use tracing::info;
-
-use crate::state::MetaState;
 
 /// The deadlines of the running maintenances, by their node and their announced end.
 #[derive(Clone, Debug, Default)]

@@ -1,7 +1,7 @@
 //! The repairs and moves that need a decision.
 //!
 //! Extents to fill, slots to rebuild and shards to drop need no decision: nodes read them from the tables
-//! ([`assign_work`](crate::state::work::assign::assign_work)). The healer decides about moves:
+//! ([`assign_work`](state::map::work::assign::assign_work)). The healer decides about moves:
 //!
 //! - Slots on disks that stay away move to other disks ([`replace`]).
 //! - Slots leave drained and failed disks ([`drain`]).
@@ -29,18 +29,17 @@ use std::time::Duration;
 use env::{KvRead, Monotonic, StorageError};
 use placement::{Cause, Fills, Group, Health, Layout, Legalize, Move, Slot, SlotState, legalize};
 use proto::{DiskId, GroupId, SlotIndex, Timestamp, wire};
+use state::map::work::assign::can_be_made;
+use state::{MetaState, leftover_disks};
 use wire::command::Action;
 
+use crate::planning::capacity::layout;
 use drain::Drainer;
 use grow::Grower;
 use maintenance::Deadlines;
 use rebalance::Rebalancer;
 use relieve::Reliever;
 use replace::Replacer;
-
-use crate::planning::capacity::layout;
-use crate::state::work::assign::can_be_made;
-use crate::state::{MetaState, leftover_disks};
 
 /// Most moves of one round.
 const MOVES_MAX: usize = 16;

@@ -11,10 +11,10 @@ use std::time::Duration;
 use env::{Monotonic, StorageError};
 use placement::{Group, Health, MoveLimits, PerDisk, PlannedMove, Schedule, Stuck};
 use proto::{DiskId, GroupId, TaskId, wire};
+use state::{MetaState, leftover_disks};
 use wire::{TaskKind, TaskState};
 
 use super::{Round, move_slot};
-use crate::state::{MetaState, leftover_disks};
 
 /// No move begins while at least this many slots of a rebalance are under way.
 const UNDER_WAY_MAX: u64 = 64;

@@ -13,10 +13,10 @@ use std::cmp::Reverse;
 use env::StorageError;
 use placement::{Cause, Health};
 use proto::{DiskId, GroupId};
+use state::MetaState;
 use tracing::info;
 
 use super::{DiskConditions, Round};
-use crate::state::MetaState;
 
 /// Slots that one round checks.
 const SLOTS_MAX: usize = 64;

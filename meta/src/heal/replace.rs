@@ -16,10 +16,10 @@
 use env::StorageError;
 use placement::{Cause, Group, Health, Slot, SlotState, tolerance};
 use proto::{DiskId, GroupId, SlotIndex, Timestamp};
+use state::MetaState;
+use state::map::work::assign::{can_be_made, spare};
 
 use super::{DiskConditions, Round};
-use crate::state::MetaState;
-use crate::state::work::assign::{can_be_made, spare};
 
 /// Slots that one round checks. Half of them are the most urgent ones, and half are the other slots in turn.
 const SLOTS_MAX: usize = 1024;

@@ -18,9 +18,9 @@ use std::time::Duration;
 use env::Monotonic;
 use placement::ClusterMap;
 use proto::{Detail, Epoch, ErrorCode, Failure, Incarnation, NodeId, wire};
+use state::shortened;
 
 use crate::health::liveness::Liveness;
-use crate::state::shortened;
 
 /// A daemon that has sent nothing for this long is gone. Daemons send a message every 5 s at least.
 const GONE_AFTER: Duration = Duration::from_secs(15);

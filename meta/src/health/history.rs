@@ -5,10 +5,10 @@ use std::time::Duration;
 use env::Monotonic;
 use placement::Health;
 use proto::{Level, wire};
+use state::MetaState;
 use wire::command::Action;
 
 use crate::health::liveness::Liveness;
-use crate::state::MetaState;
 
 /// The reports are compared with the histories at this interval, and at most `NOTES_MAX` notes are made each time. So no node can fill
 /// the log with them.

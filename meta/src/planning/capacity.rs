@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use placement::{CannotLeave, ClusterMap, Domain, FailureDomain, Fills, Layout, Profile, check_hardware};
 use proto::{DiskId, wire};
-
-use crate::state::MetaState;
+use state::MetaState;
 
 /// The present layout. This visits each slot.
 pub fn layout<'a>(state: &'a MetaState, fills: &'a Fills) -> Layout<'a> {

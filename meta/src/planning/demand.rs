@@ -4,8 +4,8 @@ use proto::limits::{DELETE_KEYS_MAX, INLINE_BYTES_MAX};
 use proto::wire;
 use proto::wire::command::Action;
 use proto::wire::portal_request::Call;
-
-use crate::state::{Cost, Growth, incident};
+use state::guards::watch;
+use state::{Cost, Growth};
 
 /// The space that a command needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Ration {
                 }
                 &request.tenant
             }
-            _ => incident::writing_tenant(action)?,
+            _ => watch::writing_tenant(action)?,
         };
         Some(Self { tenant: tenant.to_owned(), is_undelete: matches!(action, Action::Undelete(_)) })
     }

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use env::Space;
 use proto::{ByteSize, ErrorCode, Failure, wire};
+use state::features::shares::{Share, Shares};
 
 use super::demand::Demand;
 use crate::raft::peers::volumes::space_of_stores;
-use crate::state::tenants::shares::{Share, Shares};
 
 /// Two compactions of the state fit in here.
 const RESERVE_BYTES_MAX: u64 = 2 << 30;

@@ -2,11 +2,11 @@
 
 use placement::{Health, Slot, SlotState};
 use proto::{DiskId, GroupId, TaskId, wire};
+use state::MetaState;
 use wire::{TaskKind, TaskState};
 
 use crate::heal::DiskConditions;
 use crate::planning::capacity::layout;
-use crate::state::MetaState;
 
 /// `None` while a slot of the task is being copied, or can move.
 pub(crate) fn why_stuck(state: &MetaState, task: &wire::Task, conditions: &DiskConditions) -> Option<String> {

@@ -6,13 +6,13 @@ use std::time::Duration;
 use env::Monotonic;
 use placement::Health;
 use proto::{DiskId, NodeId, TaskId, wire};
+use state::MetaState;
 use tracing::warn;
 
 use crate::heal::DiskConditions;
 use crate::health::liveness::Liveness;
 use crate::options::Throttle;
 use crate::planning::obstacles::why_stuck;
-use crate::state::MetaState;
 
 /// Period over which progress is measured …
 const WINDOW: Duration = Duration::from_mins(1);

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use placement::labels::UNCONFIRMED;
 use placement::{ClusterMap, DiskFill, Fills, Layout};
 use proto::{DiskId, Failure, NodeId, wire};
+use state::map::tasks::begin::{Leave, TaskGoal};
+use state::map::tasks::{ExistingTask, Scope, describe};
+use state::{Error, MetaState};
 
 use crate::planning::capacity::{layout, layout_of, leaving_disks, of_profiles};
-use crate::state::tasks::begin::{Leave, TaskGoal};
-use crate::state::tasks::{ExistingTask, Scope, describe};
-use crate::state::{Error, MetaState};
 
 /// The plan of a task.
 #[derive(Clone, Debug, PartialEq)]

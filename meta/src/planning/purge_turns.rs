@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use env::Monotonic;
 use proto::Timestamp;
-
-use crate::state::MetaState;
-use crate::state::protect::purge::{NextPurge, TENANTS_PER_PURGE};
+use state::MetaState;
+use state::guards::purge::{NextPurge, TENANTS_PER_PURGE};
 
 /// A tenant whose purge has failed is tried again after this time, which keeps the breach in the status.
 const RETRY_AFTER: Duration = Duration::from_mins(10);

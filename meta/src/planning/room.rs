@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use placement::{Fills, Profile};
 use proto::limits::PURGE_PERCENT;
 use proto::{ProfileId, TenantId, wire};
+use state::MetaState;
 
 use crate::planning::capacity::{layout, leaving_disks, legalize};
-use crate::state::MetaState;
 
 /// Each tenant may have this part of the room for small objects, so that it can replace them while larger ones find no room.
 const SMALL_ROOM_PART: u64 = 256;

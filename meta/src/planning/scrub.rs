@@ -8,12 +8,12 @@ use std::time::Duration;
 use env::Monotonic;
 use placement::Health;
 use proto::{NodeId, wire};
+use state::MetaState;
+use state::map::tasks::Scope;
 use wire::command::Action;
 use wire::{TaskKind, TaskState};
 
 use crate::health::liveness::Liveness;
-use crate::state::MetaState;
-use crate::state::tasks::Scope;
 
 /// Time between two log entries with the progress.
 const NOTE_EVERY: Duration = Duration::from_secs(5);

@@ -12,14 +12,14 @@ use placement::{
 };
 use proto::wire::can_stop::Daemons;
 use proto::{DiskId, DiskUuid, GroupId, InvalidInput, NodeId, wire};
+use state::features::can_stop::nodes_meant;
+use state::features::open_put::stays_open;
+use state::features::status::left_of;
+use state::{Error, MetaState};
 
 use crate::options::Options;
 use crate::planning::capacity::{layout, leaving_disks, of_profiles};
 use crate::planning::voters::Voters;
-use crate::state::cluster::can_stop::nodes_meant;
-use crate::state::cluster::status::left_of;
-use crate::state::objects::open_put::stays_open;
-use crate::state::{Error, MetaState};
 
 /// The maximum number of new nodes in one query, and of disks in each.
 const NEW_MAX: usize = 256;
@@ -54,7 +54,7 @@ pub fn what_if(
     let nodes_left = BTreeSet::from_iter(left().map(|disk| disk.node)).len() as u64;
     let standstill = StopCheck { map: &map, serving: &serving, full: &fills.closed };
     let unwritable = map.profiles().values().filter(|profile| !stays_open(&standstill, profile));
-    let throttle = state.throttle(options.throttle);
+    let throttle = options.throttle.in_force(state.upkeep());
     let move_limits = question.new_nodes.iter().map(|new| throttle.moves_to(new.disks as usize));
     let mut reply = wire::WhatIfReply {
         failed_disks: failed.iter().map(|disk| disk.0).collect(),

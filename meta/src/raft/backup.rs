@@ -10,6 +10,7 @@ use std::time::Duration;
 use env::{Kv, KvRead, Kvs, Monotonic, Purpose};
 use proto::prost::Message;
 use proto::{ErrorCode, Failure, Timestamp, wire};
+use state::db::tables as t;
 use tokio::sync::Mutex;
 
 use super::handle::{Handle, User, io_error, remove_unused};
@@ -18,7 +19,6 @@ use super::root::RaftStore;
 use super::snapshot::{BACKUP, Rows};
 use super::{encoding, inspect};
 use crate::raft::snapshot::transfer::known_table;
-use crate::state::db::tables as t;
 
 /// A page ends once it has this many bytes.
 const PAGE_BYTES: usize = 1024 * 1024;

@@ -1,13 +1,13 @@
-//! The entries of the log that a [`Restore`](super::Restore) leaves out, for the operator who has to agree.
+//! The entries of the log that a [`Restore`](crate::raft::restore::Restore) leaves out, for the operator who has to agree.
 
 use std::collections::BTreeMap;
 
 use openraft::EntryPayload;
 use proto::prost::Message;
 use proto::wire;
+use state::{MetaState, Subject};
 
 use super::types::Entry;
-use crate::state::{MetaState, Subject};
 
 /// The most commands and tenants that are named.
 const NAMED_MAX: usize = 1000;

@@ -14,6 +14,8 @@ use openraft::EntryPayload;
 use proto::commands::Signed;
 use proto::prost::Message;
 use proto::{ErrorCode, Failure, Identity, InvalidInput, MetaId, wire};
+use state::checks::snapshot::Comparison;
+use state::{Error, MetaState};
 
 use super::level::may_follow;
 use super::outline::count_object_commands;
@@ -21,8 +23,6 @@ use super::replica::{Live, Replica, voters_of};
 use super::root::RaftStore;
 use super::types::{Entry, LogId, Membership, SnapshotMeta};
 use crate::raft::snapshot::spares::Spare;
-use crate::state::protect::successor::Comparison;
-use crate::state::{Error, MetaState};
 
 /// How long a server is ignored after a lie.
 const IGNORED_FOR: Duration = Duration::from_secs(60);

@@ -16,13 +16,13 @@ use std::sync::{Arc, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWri
 use bytes::Bytes;
 use env::{Batch, Kv, KvRead, Kvs, Lock, Purpose, Snapshots, StorageError, StorageErrorKind, Table};
 use proto::{Level, wire};
+use state::MetaState;
+use state::db::tables;
 
 use super::encoding;
 use super::handle::{Handle, User, corrupt, io_error};
 use super::trial::Trial;
 use super::types::{Applied, Entry, LogId, SnapshotMeta, StoredMembership};
-use crate::state::MetaState;
-use crate::state::db::tables;
 
 /// The last entry that the state has applied, and the membership at that entry.
 pub(crate) const RAFT: Table = "raft";

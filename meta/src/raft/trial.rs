@@ -10,11 +10,11 @@ use env::{Batch, KeyRange, Kv, KvRead, Order, Row, StorageError, Table};
 use openraft::EntryPayload;
 use proto::prost::Message;
 use proto::{Level, wire};
+use state::{Cost, Invariant, Pending, Subject, catch_panic};
 
 use super::level;
 use super::replica::{Live, put_meta, voters_of};
 use super::types::{Applied, Entry, StoredMembership};
-use crate::state::{Cost, Invariant, Pending, Subject, catch_panic};
 
 /// The result of entries.
 #[derive(Debug)]

@@ -3,9 +3,9 @@
 //! Nothing here is replicated. A task works in *passes* over its data, until a pass finds nothing. A new leader begins a new pass,
 //! and the extents of unfinished jobs are orphans. Memory grows with the groups and the nodes, and not with the data.
 //!
-//! This module only decides. `server/recoding.rs` calls the nodes, and [`crate::state::recode`] has the rules.
+//! This module only decides. `server/recoding.rs` calls the nodes, and [`state::features::recode`] has the rules.
 
-mod job;
+pub(crate) mod job;
 mod pass;
 mod plan;
 mod releases;
@@ -17,9 +17,9 @@ use env::{KvRead, Monotonic, Rng};
 use placement::Fills;
 use proto::wire::command::Action;
 use proto::{CommandId, Timestamp, wire};
+use state::{MetaState, Result};
 
 use crate::options::JobLimits;
-use crate::state::{MetaState, Result};
 use job::Wait;
 use pass::Passes;
 use releases::Releases;

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use env::{BackOff, Monotonic};
 use proto::{GroupId, ProfileId, wire};
+use state::Result;
+use state::db::tables as t;
+use state::db::tx::row;
+use state::features::recode::{Conversion, Destination};
+use state::map::forwarding::key_of;
 
 use super::Round;
 use super::walk::Walk;
-use crate::state::Result;
-use crate::state::db::tables as t;
-use crate::state::db::tx::row;
-use crate::state::recode::forwarding::key_of;
-use crate::state::recode::{Conversion, Destination};
 
 /// The steps of a walk that the search for one batch takes.
 const STEPS_MAX: usize = 256;

@@ -2,11 +2,11 @@
 
 use placement::{Fills, Profile, Tolerance, tolerance};
 use proto::wire;
+use state::features::recode::is_weaker;
+use state::{MetaState, Result};
 
 use super::job::fill_percent_max;
 use crate::planning::capacity::layout;
-use crate::state::recode::is_weaker;
-use crate::state::{MetaState, Result};
 
 /// The bytes of objects that a cluster of hard disks recodes in a second for each of its nodes.
 const NODE_BYTES_PER_S: u64 = 40_000_000;

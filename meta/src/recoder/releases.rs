@@ -6,12 +6,12 @@ use bytes::Bytes;
 use env::{KvRead, Order};
 use proto::wire;
 use proto::wire::command::Action;
+use state::Result;
+use state::db::tables as t;
+use state::db::tx::decode;
+use state::map::swaps::all_releases;
 
 use super::Round;
-use crate::state::Result;
-use crate::state::db::tables as t;
-use crate::state::db::tx::decode;
-use crate::state::recode::rows::all_releases;
 
 /// The batches that one round looks at.
 const PAGE: usize = 16;

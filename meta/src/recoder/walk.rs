@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use env::{KeyRange, KvRead, Order, StorageError, Table};
 use proto::{ExtentId, GroupId, wire};
-
-use crate::state::MetaState;
-use crate::state::db::tables as t;
-use crate::state::db::tx::decode;
-use crate::state::recode::Source;
+use state::MetaState;
+use state::db::tables as t;
+use state::db::tx::decode;
+use state::features::recode::Source;
 
 /// The position of one pass.
 pub(super) enum Walk {

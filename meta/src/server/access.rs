@@ -11,11 +11,11 @@ use proto::wire::command::Action;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{ErrorCode, ExtentId, Failure, Identity, InvalidInput, Role, Timestamp, wire};
+use state::MetaState;
 
 use super::changes::Sender;
 use super::operations::check_new_member;
 use super::service::{ServerState, Service};
-use crate::state::MetaState;
 
 /// Time for the leader to record a report of calls.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);

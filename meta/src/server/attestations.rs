@@ -11,12 +11,12 @@ use proto::commands::attested;
 use proto::limits::{PURGE_PERCENT, UNWITNESSED_MS_MAX};
 use proto::wire::command::Action;
 use proto::{Failure, Identity, Level, MetaId, Statement, wire};
+use state::MetaState;
+use state::guards::purge::NextPurge;
 use tracing::warn;
 
 use super::service::{ServerState, failed};
 use crate::planning::purge_turns::PurgeTurns;
-use crate::state::MetaState;
-use crate::state::protect::purge::NextPurge;
 
 /// The leader's rounds have time signed when the last signatures are this old, so requests need not wait for that.
 pub(super) const SIGN_AFTER_MS: u64 = UNWITNESSED_MS_MAX - 60_000;

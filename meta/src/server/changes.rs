@@ -10,12 +10,13 @@ use proto::wire::outcome::Outcome;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{ErrorCode, Failure, Identity, Level, ObjectKey, Serial, wire};
+use state::guards::watch;
+use state::tenants::public;
+use state::versions::rechecks;
+use state::{MetaState, refused};
 
 use super::service::{LeaderState, ServerState};
-use crate::raft::node::{Proposer, Ticket};
-use crate::state::objects::rechecks;
-use crate::state::tenants::public;
-use crate::state::{MetaState, incident, refused};
+use crate::raft::node::sequencer::{Proposer, Ticket};
 
 /// Beside other tenants, a command deletes at most this many keys, and the client sends the rest again. A command cannot be
 /// interrupted, and all others wait for it.
@@ -80,7 +81,7 @@ impl<E: DaemonEnv> ServerState<E> {
         let by_operator = matches!(sender.identity, Identity::Operator(_));
         let is_audited = action.audit(AuditContext { by_operator, level: Level::FIRST }).is_some();
         let command = self.read_local(|state| {
-            let is_watched = state.has_ledgers() && incident::changes_a_tenant(&action);
+            let is_watched = state.has_ledgers() && watch::changes_a_tenant(&action);
             let mut command = wire::Command::default();
             if is_watched || is_audited && state.is_protected() {
                 command.caller = Some(wire::Holder::new(&sender.identity, &sender.serial));
@@ -89,7 +90,7 @@ impl<E: DaemonEnv> ServerState<E> {
             if is_watched {
                 command.access_key.clone_from(&sender.access_key);
                 command.lacks_room =
-                    incident::writing_tenant(&action).is_some_and(|it| self.lacks_room(state, it));
+                    watch::writing_tenant(&action).is_some_and(|it| self.lacks_room(state, it));
             }
             command
         });

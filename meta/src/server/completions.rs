@@ -13,12 +13,12 @@
 use env::DaemonEnv;
 use proto::wire::command::Action;
 use proto::{Failure, Level, wire};
+use state::MetaState;
+use state::versions::uploads;
 use tokio::sync::RwLock;
 
 use super::service::{ServerState, failed};
-use crate::raft::node::Ticket;
-use crate::state::MetaState;
-use crate::state::objects::uploads;
+use crate::raft::node::sequencer::Ticket;
 
 /// Uploads share this many gates.
 const GATES: usize = 64;

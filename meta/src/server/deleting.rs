@@ -8,13 +8,13 @@ use std::time::Duration;
 use env::{Clock, DaemonEnv, Rng};
 use proto::wire::command::Action;
 use proto::{CommandId, ErrorCode, Failure, wire};
+use state::MetaState;
 use tracing::debug;
 
 use super::leading::{propose, round_pause};
 use super::preview::Preview;
 use super::service::{ServerState, Service};
 use crate::planning::purge_turns::PurgeTurns;
-use crate::state::MetaState;
 
 /// The shortest pause between two turns.
 const PAUSE_MIN: Duration = Duration::from_millis(50);

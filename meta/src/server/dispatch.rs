@@ -8,15 +8,15 @@ use proto::limits::UNWITNESSED_MS_MAX;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{ErrorCode, Failure, wire};
+use state::features::keys::census;
+use state::features::{get, portal, undelete};
+use state::guards::{audit, drops, purge};
+use state::tenants::{self, access_keys};
+use state::versions::uploads;
 
 use super::changes::Sender;
 use super::service::{ServerState, failed};
 use crate::recoder;
-use crate::state::keys::{self, census};
-use crate::state::objects::{get, uploads};
-use crate::state::portal;
-use crate::state::protect::{audit, drops, purge, undelete};
-use crate::state::tenants::{self, access_keys};
 
 impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn answer(
@@ -60,9 +60,10 @@ impl<E: DaemonEnv> ServerState<E> {
                 .scan(|state, kv| tenants::public::get_public_bucket(state, kv, &get))
                 .await
                 .map(Reply::GetPublicBucket),
-            Call::GetCorsRules(get) => {
-                self.scan(|state, kv| tenants::get_cors_rules(state, kv, &get)).await.map(Reply::GetCorsRules)
-            }
+            Call::GetCorsRules(get) => self
+                .scan(|state, kv| tenants::list::get_cors_rules(state, kv, &get))
+                .await
+                .map(Reply::GetCorsRules),
             Call::ListTenants(_) => self.list_tenants().await.map(Reply::ListTenants),
             Call::GetAccessKey(get) => {
                 self.read_linearized(|state| access_keys::get(state, &get)).await.map(Reply::GetAccessKey)
@@ -71,13 +72,14 @@ impl<E: DaemonEnv> ServerState<E> {
                 self.read_linearized(|state| access_keys::list(state, &list)).await.map(Reply::ListAccessKeys)
             }
 
-            Call::GetTenantKeys(get) => {
-                self.read_linearized(|state| keys::queries::get(state, &get)).await.map(Reply::GetTenantKeys)
-            }
+            Call::GetTenantKeys(get) => self
+                .read_linearized(|state| state::features::keys::queries::get(state, &get))
+                .await
+                .map(Reply::GetTenantKeys),
             Call::ListTenantKeys(list) => self.list_tenant_keys(&list.after).await.map(Reply::ListTenantKeys),
             Call::ListSecrets(list) => self
                 .read_linearized(|state| {
-                    keys::queries::list_secrets(state, &list.after, self.options.page_bytes)
+                    state::features::keys::queries::list_secrets(state, &list.after, self.options.page_bytes)
                 })
                 .await
                 .map(Reply::ListSecrets),

@@ -9,11 +9,11 @@ use env::{Clock, DaemonEnv, Lock};
 use proto::calls::tenant_of;
 use proto::wire::request::Call;
 use proto::{Failure, Identity, TenantTag, wire};
+use state::{Error, MetaState};
 
 use super::changes::Sender;
 use super::service::{Rows, ServerState, Service, failed};
 use crate::health::busiest::RecentLoad;
-use crate::state::{Error, MetaState};
 
 /// Beside other tenants, one tenant has at most this many pages of listings read at the same time. Each takes a thread.
 const LISTINGS_MAX: u64 = 2;

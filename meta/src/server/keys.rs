@@ -3,10 +3,10 @@
 use env::{Clock, DaemonEnv};
 use proto::limits::REPORTED_KEYS_MAX;
 use proto::{Failure, Identity, InvalidInput, wire};
+use state::features::keys::queries;
 
 use super::service::ServerState;
 use super::status::gateways;
-use crate::state::keys::queries;
 
 impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn report_sealing_keys(

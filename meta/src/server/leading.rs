@@ -8,6 +8,7 @@ use futures_util::future;
 use placement::Health;
 use proto::wire::command::Action;
 use proto::{DiskId, ErrorCode, Failure, wire};
+use state::features::expiry::Search;
 use tracing::{debug, error, info, warn};
 
 use super::service::{LeaderState, ServerState, Service};
@@ -17,7 +18,6 @@ use crate::health::liveness::OutDisks;
 use crate::options::Options;
 use crate::planning::scrub::ScrubRecorder;
 use crate::server::attestations::SIGN_AFTER_MS;
-use crate::state::objects::expiry::Search;
 
 /// Longest pause between two rounds.
 const ROUND_MAX: Duration = Duration::from_secs(1);

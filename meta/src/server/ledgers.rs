@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use env::{Clock, DaemonEnv};
 use proto::{Failure, wire};
+use state::MetaState;
+use state::features::restore;
+use state::tenants::{self};
+use state::versions::history;
 
 use super::service::ServerState;
 use crate::planning::room::Room;
-use crate::state::incident::{history, restore};
-use crate::state::{MetaState, tenants};
 
 /// The next look at the free space waits this many times as long as the last one took, up to a limit.
 const REST: u32 = 20;
@@ -60,7 +62,7 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     pub(super) async fn list_tenants(&self) -> Result<wire::ListTenantsReply, Failure> {
-        let mut reply = self.read_linearized(tenants::list_tenants).await?;
+        let mut reply = self.read_linearized(tenants::list::list_tenants).await?;
         self.measure_shares();
         for tenant in &mut reply.tenants {
             tenant.ledger.iter_mut().for_each(|status| self.add_room(status));

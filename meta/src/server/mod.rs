@@ -54,14 +54,15 @@ use tracing::{info, warn};
 
 use crate::options::Options;
 use crate::raft::handle::{Closed, User};
-use crate::raft::node::Ending;
+use crate::raft::node::{Ending, Leadership, RaftNode};
 use crate::raft::peers::Peers;
 use crate::raft::peers::addresses::Addresses;
+use crate::raft::replica::Replica;
 use crate::raft::root::RaftStore;
-pub use crate::raft::root::RaftStoreError;
-use crate::raft::{Leadership, RaftNode, Replica};
-pub use observer::Observer;
 use service::{ServerState, Service};
+
+pub use crate::raft::root::RaftStoreError;
+pub use observer::Observer;
 
 /// How long a stopping leader waits for its successor.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -5,10 +5,10 @@ use std::time::Duration;
 use env::rpc::Local;
 use env::{Clock, DaemonEnv, Elapsed};
 use proto::{ErrorCode, Failure, wire};
+use state::tenants::{self};
 
 use super::service::{ServerState, Service, failed};
-use crate::raft::Leadership;
-use crate::state::tenants;
+use crate::raft::node::Leadership;
 
 /// How long the leader may take for the status.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,7 +57,7 @@ impl<E: DaemonEnv> ServerState<E> {
         self.bootstrapped()?;
         if self.raft.leadership().leads {
             let status = self.status(wire::GetStatus::default()).await?;
-            return Ok((status, self.read_local(tenants::list_tenants).map_err(failed)?.tenants));
+            return Ok((status, self.read_local(tenants::list::list_tenants).map_err(failed)?.tenants));
         }
         let leader =
             self.leader().ok_or_else(|| unavailable("no majority of the metadata servers answers"))?;

@@ -10,6 +10,8 @@ use proto::limits::TIMEOUT_MS_MAX;
 use proto::wire::can_stop::Daemons;
 use proto::wire::command::Action;
 use proto::{ClusterId, DiskId, ErrorCode, Failure, InvalidInput, Level, MetaId, NodeId, Serial, wire};
+use state::MetaState;
+use state::features::can_stop;
 use tokio::sync::{OwnedRwLockReadGuard, oneshot};
 use tracing::info;
 
@@ -17,8 +19,6 @@ use super::changes::Sender;
 use super::service::{ServerState, failed};
 use crate::planning::voters::{Voters, with_racks};
 use crate::raft::types::RaftPeer;
-use crate::state::MetaState;
-use crate::state::cluster::can_stop;
 
 /// Time between two checks whether the bootstrap is done.
 const FOUNDING_PAUSE: Duration = Duration::from_millis(50);

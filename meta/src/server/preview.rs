@@ -5,9 +5,9 @@ use env::DaemonEnv;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
 use proto::{Failure, wire};
+use state::{MetaState, Pending, catch_panic, refused};
 
 use super::service::ServerState;
-use crate::state::{MetaState, Pending, catch_panic, refused};
 
 /// A refused command up to this size is proposed all the same, if its refusal belongs in the audit log.
 const AUDITED_BYTES_MAX: usize = 8 << 10;

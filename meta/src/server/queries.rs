@@ -11,19 +11,20 @@ use proto::wire::command::Action;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{DiskId, ErrorCode, Failure, Incarnation, NodeId, wire};
+use state::features::open_put::{OpenOptions, Opened, open_put};
+use state::features::{get, list};
+use state::map::maps;
+use state::map::work::assign;
+use state::map::work::batching::Batching;
+use state::tenants::quota;
+use state::versions::older;
+use state::{Error, MetaState};
 
 use super::changes::Sender;
 use super::leading::update_health;
 use super::service::{LeaderState, Rows, ServerState, failed};
 use crate::planning::pace::move_limit;
 use crate::planning::scrub;
-use crate::state::cluster::maps;
-use crate::state::objects::open_put::{OpenOptions, Opened, open_put};
-use crate::state::objects::{get, list, versions};
-use crate::state::tenants::quota;
-use crate::state::work::assign;
-use crate::state::work::batching::Batching;
-use crate::state::{Error, MetaState};
 
 /// Number of substitute groups that are formed at a time, so that writers spread.
 const SUBSTITUTES: u32 = 8;
@@ -74,7 +75,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 .read_at_low_priority(|state, kv| list::list_objects(state, kv, list))
                 .map(Reply::ListObjects),
             Call::ListVersions(list) => self
-                .read_at_low_priority(|state, kv| versions::list_versions(state, kv, list))
+                .read_at_low_priority(|state, kv| older::list_versions(state, kv, list))
                 .map(Reply::ListVersions),
             _ => return Err(Failure::new(ErrorCode::InvalidRequest, "this call does not read objects")),
         };
@@ -169,7 +170,7 @@ impl<E: DaemonEnv> ServerState<E> {
             power.insert(node, beat.power);
             let retired =
                 state.map().disks_of(node).filter(|disk| disk.duty == placement::AdminState::Retired);
-            let throttle = state.throttle(self.options.throttle);
+            let throttle = self.options.throttle.in_force(state.upkeep());
             Ok(wire::HeartbeatReply {
                 retired_disks: retired.map(|disk| disk.id.0).collect(),
                 map_version: state.map().version(),

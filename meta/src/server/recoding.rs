@@ -10,15 +10,16 @@ use proto::prost::Message;
 use proto::text::{quoted, with_causes};
 use proto::wire::command::Action;
 use proto::{Failure, Identity, NodeId, wire};
+use state::db::tables as t;
+use state::db::tx::row;
+use state::map::forwarding::key_of;
+use state::shortened;
 use tracing::debug;
 
 use super::leading::{propose, round_pause};
 use super::service::{ServerState, Service, failed};
-use crate::recoder::{Job, Recoder, Round};
-use crate::state::db::tables as t;
-use crate::state::db::tx::row;
-use crate::state::recode::forwarding::key_of;
-use crate::state::shortened;
+use crate::recoder::job::Job;
+use crate::recoder::{Recoder, Round};
 
 /// The shortest pause between two rounds.
 const PAUSE_MIN: Duration = Duration::from_millis(20);

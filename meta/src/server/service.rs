@@ -11,6 +11,8 @@ use env::{Clock, DaemonEnv, Expect, Kvs, Lock, Monotonic, Rng, Rounds, SharedLoc
 use proto::calls::{Service as ServiceKind, forbid_overwrite};
 use proto::wire::response::Result as Reply;
 use proto::{ClusterId, ErrorCode, Failure, Identity, MetaId, NodeId, Timestamp, wire};
+use state::MetaState;
+use state::map::work::assign::Cursors;
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
@@ -25,11 +27,9 @@ use crate::health::liveness::Liveness;
 use crate::options::Options;
 use crate::planning::pace::Pace;
 use crate::planning::room::Room;
-use crate::raft::RaftNode;
+use crate::raft::node::RaftNode;
 use crate::raft::root::RaftStore;
 use crate::server::attestations::Timekeeping;
-use crate::state::MetaState;
-use crate::state::work::assign::Cursors;
 
 /// Time for a server to answer an invitation.
 const INVITATION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -349,10 +349,10 @@ impl LeaderState {
 }
 
 /// Turns an error of the state into a failure: the request was refused, or the state cannot be read.
-pub(super) fn failed(error: crate::state::Error) -> Failure {
+pub(super) fn failed(error: state::Error) -> Failure {
     match error {
-        crate::state::Error::Refused(failure) => failure,
-        crate::state::Error::Storage(error) => {
+        state::Error::Refused(failure) => failure,
+        state::Error::Storage(error) => {
             tracing::error!(%error, "the state cannot be read: replace the disk of this metadata server");
             Failure::new(ErrorCode::Internal, format!("the state cannot be read: {error}"))
         }

@@ -12,11 +12,12 @@ use proto::limits::SILENT_PUT_MS;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
 use proto::{CommandId, Failure, Timestamp, wire};
+use state::features::silent_puts;
+use state::versions::uploads;
 use tracing::{debug, info};
 
 use super::changes::Sender;
 use super::service::{ServerState, Service, failed};
-use crate::state::objects::{silent_puts, uploads};
 
 const SILENCE: Duration = Duration::from_millis(SILENT_PUT_MS);
 const SEARCH_EVERY: Duration = Duration::from_mins(10);

@@ -4,10 +4,10 @@ use env::DaemonEnv;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{ErrorCode, Failure, Identity, InvalidInput, wire};
+use state::{MetaState, sites};
 
 use super::changes::Sender;
 use super::service::{Rows, ServerState};
-use crate::state::{MetaState, sites};
 
 impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn read_sites(&self, call: &Call) -> Result<Reply, Failure> {

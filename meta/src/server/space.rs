@@ -9,6 +9,8 @@ use std::time::Duration;
 use env::{Clock, DaemonEnv, KeyRange, Kv, Lock, Monotonic, Spawn};
 use proto::wire::command::Action;
 use proto::{Identity, wire};
+use state::features::shares::Shares;
+use state::{Cost, Growth};
 use tracing::warn;
 
 use super::changes::Sender;
@@ -16,11 +18,9 @@ use super::leading::round_pause;
 use super::service::{ServerState, Service};
 use crate::planning::demand::{Demand, Ration};
 use crate::planning::metadata_room::{MetadataRoom, deciding_volume};
-use crate::raft::node::CostCheck;
 use crate::raft::node::retention::Retention;
+use crate::raft::node::sequencer::CostCheck;
 use crate::raft::replica::TABLES;
-use crate::state::tenants::shares::Shares;
-use crate::state::{Cost, Growth};
 
 /// How long a look at the file systems may take. The last result counts until then.
 const VOLUMES_WITHIN: Duration = Duration::from_secs(1);

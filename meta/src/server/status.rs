@@ -7,13 +7,13 @@ use env::{Clock, DaemonEnv, KvRead, Monotonic};
 use placement::{ClusterMap, Node};
 use proto::limits::DAY_MS;
 use proto::{DiskId, Failure, Identity, NodeId, wire};
+use state::features::open_put::unwritable_profiles;
+use state::features::status;
+use state::map::maps::fill_page;
+use state::{Error, MetaState};
 
 use super::service::{LeaderState, ServerState, failed};
 use crate::planning::{capacity, voters};
-use crate::state::cluster::maps::fill_page;
-use crate::state::cluster::status;
-use crate::state::objects::open_put::unwritable_profiles;
-use crate::state::{Error, MetaState, keys};
 
 impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn status(&self, get: wire::GetStatus) -> Result<wire::GetStatusReply, Failure> {
@@ -52,7 +52,7 @@ impl<E: DaemonEnv> ServerState<E> {
             }),
             cluster_time_ms: self.cluster_time_ms(),
             fullness: Some(self.options.fullness.into()),
-            throttle: Some(state.throttle(self.options.throttle).into()),
+            throttle: Some(self.options.throttle.in_force(state.upkeep()).into()),
             out_share_max_percent: self.options.detection.out_share_max_percent.into(),
             leader_id: self.raft.leadership().leader.map_or(0, |leader| leader.0),
             term,
@@ -60,7 +60,7 @@ impl<E: DaemonEnv> ServerState<E> {
             members: voters::with_racks(state.map(), self.raft.member_status()),
             breaches: self.raft.breaches(),
             busiest: Some(self.busiest_tenants(state)),
-            keys: keys::queries::status(state),
+            keys: state::features::keys::queries::status(state),
             unwritable_profiles: unwritable_profiles(state),
             ..status::get_status(state, kv)?
         };

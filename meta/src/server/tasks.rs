@@ -2,18 +2,18 @@
 
 use env::DaemonEnv;
 use placement::Fills;
-use proto::wire::TaskKind;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
-use proto::{DiskId, ErrorCode, Failure, wire};
+use proto::wire::{self, TaskKind};
+use proto::{DiskId, ErrorCode, Failure};
+use state::MetaState;
+use state::map::tasks::ExistingTask;
 
 use super::changes::Sender;
 use super::service::{ServerState, failed};
 use crate::planning::capacity::shortage_for_domain;
 use crate::planning::plan::plan;
 use crate::planning::whatif::what_if;
-use crate::state::MetaState;
-use crate::state::tasks::ExistingTask;
 
 impl<E: DaemonEnv> ServerState<E> {
     /// Refuses a larger failure domain if the moves that it needs could not end.
@@ -52,7 +52,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 _ if reads => limit,
                 // Failed disks are not copied: their shards are reconstructed from others, as fast as all lost shards.
                 ExistingTask::New(disks) if self.are_down(disks) => {
-                    let throttle = self.read_local(|state| state.throttle(self.options.throttle));
+                    let throttle = self.read_local(|state| self.options.throttle.in_force(state.upkeep()));
                     throttle.repair_bytes_per_s.saturating_mul(plan.receivers.max(1).into())
                 }
                 _ => self.limit(limit, plan.receivers),
@@ -135,8 +135,9 @@ impl<E: DaemonEnv> ServerState<E> {
             let disks = map.disks().values().filter(|disk| map.is_usable(disk)).count();
             let nodes = if receivers == 0 { up as u64 } else { receivers.into() };
             // A plan does not say how many disks receive slots, so the average node counts.
-            state
-                .throttle(self.options.throttle)
+            self.options
+                .throttle
+                .in_force(state.upkeep())
                 .moves_to(disks.checked_div(up).unwrap_or(0))
                 .saturating_mul(nodes)
         })

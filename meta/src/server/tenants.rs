@@ -3,10 +3,11 @@
 use env::{Clock, DaemonEnv};
 use proto::wire::portal_reply::Answer;
 use proto::{Failure, wire};
+use state::features::portal;
+use state::tenants::{self};
 
 use super::changes::Sender;
 use super::service::ServerState;
-use crate::state::{portal, tenants};
 
 /// The size of the put that stands for all puts of a profile.
 const PROBE_BYTES: u64 = 16 << 20;
@@ -17,7 +18,8 @@ impl<E: DaemonEnv> ServerState<E> {
         list: &wire::ListBuckets,
         sender: &Sender,
     ) -> Result<wire::ListBucketsReply, Failure> {
-        let mut reply = self.scan_in_turn(sender, |state, kv| tenants::list_buckets(state, kv, list)).await?;
+        let mut reply =
+            self.scan_in_turn(sender, |state, kv| tenants::list::list_buckets(state, kv, list)).await?;
         self.mark_open(&list.tenant, &mut reply.buckets);
         Ok(reply)
     }

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 
 /// The crates that get faults.
-const CRATES: [&str; 6] = ["client", "env", "meta", "meta/placement", "node", "node/store"];
+const CRATES: [&str; 7] = ["client", "env", "meta", "meta/placement", "meta/state", "node", "node/store"];
 /// The name of the crate with the switches.
 const SWITCH: &str = "mutant";
 

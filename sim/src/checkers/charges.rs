@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use env::{KvRead, Order, Table};
 use meta::state::db::tables as t;
-use meta::state::tenants::shares::Shares;
+use meta::state::features::shares::Shares;
 use proto::prost::Message;
 use proto::wire::outcome::Outcome;
 use proto::{Level, wire};

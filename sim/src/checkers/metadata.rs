@@ -1,6 +1,6 @@
 //! Rows, counters and references of the metadata are consistent on every server.
 
-use meta::state::invariants::verify;
+use meta::state::checks::verify;
 
 use crate::world::cluster::Cluster;
 use crate::world::oracle::Metadata;

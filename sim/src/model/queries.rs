@@ -5,10 +5,11 @@ use std::ops::Range;
 
 use env::{KeyRange, KvRead, Order};
 use meta::state::db::tables as t;
-use meta::state::objects::{get, uploads, versions};
-use meta::state::protect::purge::{NextPurge, plan_purge};
-use meta::state::protect::undelete::find_deleted;
+use meta::state::features::get;
+use meta::state::features::undelete::find_deleted;
+use meta::state::guards::purge::{NextPurge, plan_purge};
 use meta::state::tenants::{self, access_keys, quota};
+use meta::state::versions::{older, uploads};
 use proto::Timestamp;
 use proto::prost::Message;
 use proto::wire::{self, BucketRow, Quantity};
@@ -91,7 +92,7 @@ impl Replica {
             state.find(row.id, key, *version).filter(|(_, it)| !it.is_marker && it.tenant_key.is_none());
         same("a get", found, expected.map(|(name, it)| (name.2, Version { lock: it.lock, ..it.content() })))?;
         let listed =
-            versions::list_versions(machine, rows, &message!(ListVersions { tenant, bucket }))?.versions;
+            older::list_versions(machine, rows, &message!(ListVersions { tenant, bucket }))?.versions;
         let listed = BTreeSet::from_iter(listed.iter().map(|it| (&it.key, it.version)));
         same(
             "listed versions",
@@ -118,7 +119,7 @@ impl Replica {
             is_refused,
             state.exceeds_quota(row, Quantity::version(size), state.freed_by_put(row, key)),
         )?;
-        let it = tenants::list_buckets(machine, rows, &message!(ListBuckets { tenant, bucket }))?
+        let it = tenants::list::list_buckets(machine, rows, &message!(ListBuckets { tenant, bucket }))?
             .buckets
             .pop()
             .unwrap_or_default();

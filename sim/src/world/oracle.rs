@@ -13,7 +13,7 @@ use bytes::Bytes;
 use env::{AlignedBuf, Disk, DiskFile, FileName, Kv, KvRead, Monotonic, Order, Priority, Read, StorageError};
 use meta::raft::{encoding, inspect};
 use meta::state::db::tables;
-use meta::state::objects::expiry::Search;
+use meta::state::features::expiry::Search;
 use meta::state::{MetaState, Pending};
 use placement::{AdminState, Group, SlotState};
 use proto::limits::GRANT_MS;
@@ -157,7 +157,7 @@ impl Metadata {
         self.rows.applied.saturating_add(self.machine.totals().version_base)
     }
 
-    /// All committed extents. Invalid rows are skipped here, because `meta::state::invariants::verify` reports them.
+    /// All committed extents. Invalid rows are skipped here, because `meta::state::checks::verify` reports them.
     pub fn committed(&self) -> Vec<Committed> {
         let rows = self.rows.kv.scan(tables::EXTENTS, &tables::whole_table(), Order::Ascending, usize::MAX);
         rows.unwrap_or_default().into_iter().filter_map(|(key, value)| self.parse(&key, &value)).collect()

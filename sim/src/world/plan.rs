@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use meta::state::cluster::maps::PAGE_BYTES;
+use meta::state::map::maps::PAGE_BYTES;
 use proto::limits::SHARD_BYTES_MAX;
 use serde::Serialize;
 use simhost::{Schedule, Stream};

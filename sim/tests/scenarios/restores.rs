@@ -153,7 +153,7 @@ async fn check(cluster: &Arc<Cluster>, restored: &MetaHost, mut objects: Objects
     compare(cluster, objects).await;
     let latest = metadata(cluster);
     assert!(sim::checkers::metrics::tolerances(cluster, &latest).values().all(|(left, _)| *left == Some(2)));
-    assert_eq!(meta::state::invariants::verify::verify(&latest.machine, &latest.rows.kv).unwrap(), [""; 0]);
+    assert_eq!(meta::state::checks::verify::verify(&latest.machine, &latest.rows.kv).unwrap(), [""; 0]);
 }
 
 pub(super) async fn compare(cluster: &Cluster, objects: Objects) {

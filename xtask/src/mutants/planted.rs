@@ -20,12 +20,13 @@ const ATTEMPTS: usize = 12;
 const SWITCH: &str = "::mutant::";
 
 /// Selects the unit tests of the crates that have faults, and the tests of the client and of placement against fakes.
-const TESTS: [&str; 9] = [
+const TESTS: [&str; 10] = [
     "--package=cadole-client",
     "--package=cadole-env",
     "--package=cadole-meta",
     "--package=cadole-node",
     "--package=cadole-placement",
+    "--package=cadole-state",
     "--package=cadole-store",
     "--lib",
     "--test=faults",

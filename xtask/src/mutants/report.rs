@@ -41,9 +41,9 @@ pub(super) fn reach(planted: &Planted, first: &FirstPass) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// The directory of a file, two levels deep; three for the state of the metadata.
+/// The directory of a file, two levels deep; four for the state of the metadata.
 fn part(file: &str) -> &str {
-    let levels = if file.starts_with("meta/src/state/") { 3 } else { 2 };
+    let levels = if file.starts_with("meta/state/src/") { 4 } else { 2 };
     let end = file.match_indices('/').nth(levels - 1).map_or(file.len(), |(at, _)| at);
     file.get(..end).unwrap_or(file)
 }

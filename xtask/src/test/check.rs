@@ -112,7 +112,7 @@ mod tests {
         let workspace = Workspace::read()?;
         for (file, with, without) in [
             (
-                "meta/src/state/removed.rs",
+                "meta/state/src/removed.rs",
                 "meta daemons backup sim cadoled clusterctl clusters",
                 "node placement s3",
             ),

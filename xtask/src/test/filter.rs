@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn filters_select_their_suite() {
         for (filter, expected) in [
-            ("meta/src/state", "meta ^state::.* -"),
+            ("meta/src/server", "meta ^server::.* -"),
             ("src/raft/mod.rs::golden", "meta ^raft::.*golden -"),
             ("codec/tests/no_memory.rs", "no_memory ^.* -"),
             ("scenarios", "scenarios ^ -"),

@@ -24,8 +24,8 @@ const EXAMPLES: &str = "\
 Filters:
   golden_votes                    the tests with this text in their names
   released::                      the same, for a module
-  meta/src/state                  the tests in a directory or a file
-  meta/src/state::lock            those of them with a text in their names
+  meta/state/src                  the tests in a directory or a file
+  meta/state/src::lock            those of them with a text in their names
   scenarios                       a suite or a package
   tests/s3/listings.py            a Python module
   tests/vault/cases.py::Fire      a class of it; add ::METHOD for one test";

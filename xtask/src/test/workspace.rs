@@ -140,7 +140,7 @@ impl Suite {
         }
     }
 
-    /// The module of a source file or directory, such as `state::locks::`. It is empty for the root.
+    /// The module of a source file or directory, such as `raft::node::`. It is empty for the root.
     pub(super) fn module(&self, path: &Path) -> Option<String> {
         let inner = path.strip_prefix(&self.sources).ok()?.with_extension("");
         let names = inner.iter().filter(|name| !["lib", "main", "mod"].iter().any(|root| name == root));

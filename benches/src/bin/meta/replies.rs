@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use anyhow::Context;
 use meta::state::MetaState;
-use meta::state::cluster::maps::{PAGE_BYTES, get_map, get_node_map};
-use meta::state::cluster::status;
+use meta::state::features::status;
+use meta::state::map::maps::{PAGE_BYTES, get_map, get_node_map};
 use proto::prost::Message;
 use proto::wire::{self, command::Action};
 use proto::{ByteSize, Timestamp};

@@ -26,13 +26,13 @@ use placement::{
 };
 use proto::limits::NAME_BYTES_MAX;
 use proto::{DiskId, ErrorCode, Failure, GroupId, Incarnation, NodeId, Timestamp, wire};
+use state::shortened;
 use wire::DiskTrouble;
 
 use crate::health::flapping::Flapping;
 use crate::health::reachability::{Reach, Reachability};
 use crate::health::slowness::Slowness;
 use crate::options::{Detection, Fullness};
-use crate::state::shortened;
 
 /// Groups without room that are kept for one disk. Further groups are reported later.
 const GROUPS_WITHOUT_ROOM_MAX: usize = 64;
@@ -565,7 +565,7 @@ fn bounded(mut report: wire::DiskReport) -> wire::DiskReport {
     wire::DiskReport {
         name: shortened(&report.name, NAME_BYTES_MAX),
         failure: shortened(&report.failure, REASON_BYTES_MAX),
-        device: report.device.take().map(crate::state::printable),
+        device: report.device.take().map(state::printable),
         engine: shortened(&report.engine, REASON_BYTES_MAX),
         uuid: report.uuid.slice(..report.uuid.len().min(size_of::<u128>())),
         ..report

@@ -14,13 +14,13 @@ use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
 use proto::level::SOFTWARE;
 use proto::{ErrorCode, Failure, Identity, InvalidInput, MetaId, wire};
+use state::{Subject, shortened};
 
 use super::RaftNode;
 use super::sequencer::entry_after;
 use crate::raft::encoding;
 use crate::raft::trial::TrialError;
 use crate::raft::types::{LogId, Proposal};
-use crate::state::{Subject, shortened};
 
 /// The log message of a breach. Tests fail if they find it.
 pub const BREACH_LOGGED: &str = "a command is refused because of a bug: follow docs/invariants.md";

@@ -8,12 +8,10 @@ pub(super) mod breaches;
 mod incoming;
 mod members;
 pub(crate) mod retention;
-mod sequencer;
+pub(crate) mod sequencer;
 mod shared;
 mod stalls;
 mod turns;
-
-pub(crate) use sequencer::{CostCheck, Proposer, Ticket};
 
 use std::io;
 use std::sync::Arc;
@@ -430,7 +428,7 @@ impl<E: DaemonEnv> RaftNode<E> {
 
 fn checked_size(command: &wire::Command) -> Result<usize, Failure> {
     let bytes = command.encoded_len();
-    let bytes_max = crate::state::command_bytes_max(command);
+    let bytes_max = state::command_bytes_max(command);
     if bytes > bytes_max {
         let text = format!("a change of {bytes} bytes: at most {bytes_max} are taken");
         return Err(Failure::new(ErrorCode::TooLarge, text));

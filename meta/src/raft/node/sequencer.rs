@@ -19,6 +19,7 @@ use openraft::EntryPayload;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::raft::WriteOption;
 use proto::{Failure, wire};
+use state::Cost;
 use tokio::sync::{mpsc, oneshot};
 
 use super::turns::Turns;
@@ -27,7 +28,6 @@ use crate::raft::machine::{APPLY_BYTES_MAX, APPLY_ENTRIES_MAX, QUICK_COMMANDS_MA
 use crate::raft::replica::Live;
 use crate::raft::trial::{Effort, Trial, TrialError};
 use crate::raft::types::{Entry, LogId, Proposal, TypeConfig};
-use crate::state::Cost;
 
 /// The commands that arrive during one round. Further commands wait in front of the queue.
 pub(super) const QUEUE_MAX: usize = 2048;

@@ -31,7 +31,7 @@ impl Reports {
     pub(crate) fn heard(&self, member: u64, reply: &wire::RaftAppendReply) {
         let wire::RaftAppendReply { certificate_end_ms, flush_ms, unapplied_entries, stalled_ms, .. } =
             *reply;
-        let rack = crate::state::shortened(&reply.rack, 2 * proto::limits::NAME_BYTES_MAX + 1);
+        let rack = state::shortened(&reply.rack, 2 * proto::limits::NAME_BYTES_MAX + 1);
         self.0
             .lock()
             .insert(member, Report { certificate_end_ms, flush_ms, unapplied_entries, stalled_ms, rack });

@@ -1,11 +1,11 @@
 //! Tests of questions to the replicated state while entries are applied.
 
 use env::{KeyRange, KvRead, Order};
+use state::db::tables;
+use state::tenants::{self};
 
 use super::on_server;
 use super::snapshot::{create_tenant, populated};
-use crate::state::db::tables;
-use crate::state::tenants;
 
 /// Entries are applied while a question is still being answered. The question sees memory and rows as they were when it began.
 #[test]
@@ -35,7 +35,7 @@ fn memory_and_rows_agree_beside_writes() {
             replica.read(|state, kv| {
                 let rows =
                     kv.scan(tables::TENANTS, &KeyRange::all(), Order::Ascending, TENANTS).expect("a scan");
-                assert_eq!(tenants::list_tenants(state).expect("a list").tenants.len(), rows.len());
+                assert_eq!(tenants::list::list_tenants(state).expect("a list").tenants.len(), rows.len());
                 rows.len()
             })
         };

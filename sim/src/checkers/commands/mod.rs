@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 
 use env::kv::Change;
 use env::{Batch, KeyRange, Kv, KvRead, Order};
-use meta::state::cluster::can_stop::{self, ReportedDisks};
-use meta::state::cluster::status;
+use meta::state::checks::verify;
 use meta::state::db::tables;
-use meta::state::invariants::verify;
-use meta::state::work::assign::{Cursors, assign_work};
-use meta::state::work::batching::Batching;
+use meta::state::features::can_stop::{self, ReportedDisks};
+use meta::state::features::status;
+use meta::state::map::work::assign::{Cursors, assign_work};
+use meta::state::map::work::batching::Batching;
 use meta::state::{Error, MetaState, Pending};
 use placement::Node;
 use proto::prost::Message;

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use meta::state::tenants::{self, access_keys};
+use proto::ErrorCode;
 use proto::limits::{
     ACCESS_KEY_BYTES_MAX, CORS_BYTES_MAX, DELETE_KEYS_MAX, EXPIRY_RULE_ID_BYTES_MAX, EXPIRY_RULES_MAX,
     GRANTS_MAX, KEY_BYTES_MAX, OLDER_KEPT_MAX, S3_HEADERS_BYTES_MAX, STORAGE_CLASS_BYTES_MAX,
     TAG_NAME_CHARS_MAX, TAGS_MAX,
 };
 use proto::wire::command::Action;
-use proto::wire::{AccessKey, ChecksumKind, ExpiryRule, S3Facts};
-use proto::{ErrorCode, wire};
+use proto::wire::{self, AccessKey, ChecksumKind, ExpiryRule, S3Facts};
 
 use super::{Checked, NAME, Tenancy, of_bucket, same};
 
@@ -86,7 +86,7 @@ fn check_cors(tenancy: &mut Tenancy) -> Checked {
         }))
     })?;
     let get = wire::GetCorsRules { bucket: NAME.to_owned() };
-    same("CORS rules", tenants::get_cors_rules(&tenancy.machine, &tenancy.rows, &get)?.rules, rules(1))
+    same("CORS rules", tenants::list::get_cors_rules(&tenancy.machine, &tenancy.rows, &get)?.rules, rules(1))
 }
 
 /// The list has the accepted keys that were not deleted, and never a secret.

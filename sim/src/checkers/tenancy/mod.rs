@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::{KvRead, Monotonic};
+use meta::state::checks::verify;
 use meta::state::db::tables;
-use meta::state::invariants::verify;
-use meta::state::objects::expiry::Search;
-use meta::state::objects::{uploads, versions};
+use meta::state::features::expiry::Search;
 use meta::state::tenants::{self, access_keys};
+use meta::state::versions::{older, uploads};
 use meta::state::{MetaState, refused};
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
@@ -139,7 +139,7 @@ impl Tenancy {
         let mut list = of_bucket!(ListVersions { delimiter: delimiter.into(), limit: self.page() });
         let (mut listed, mut folders) = Listing::default();
         for _ in 0..STEPS_MAX {
-            let page = versions::list_versions(&self.machine, &self.rows, &list)?;
+            let page = older::list_versions(&self.machine, &self.rows, &list)?;
             listed.extend(page.versions.into_iter().map(|version| (version.key, version.is_marker)));
             folders.extend(page.prefixes);
             if page.next_key.is_empty() {
@@ -183,7 +183,7 @@ impl Tenancy {
     /// Deletes the tenant with all its data.
     fn end(&mut self) -> Checked {
         let list = wire::ListBuckets { tenant: NAME.to_owned(), ..Default::default() };
-        let buckets = tenants::list_buckets(&self.machine, &self.rows, &list)?.buckets;
+        let buckets = tenants::list::list_buckets(&self.machine, &self.rows, &list)?.buckets;
         let bucket = buckets.iter().find(|bucket| bucket.name == NAME).ok_or("the bucket is not listed")?.id;
         let kind = wire::TaskKind::DeleteTenant.into();
         let begin =

@@ -1,7 +1,7 @@
 //! The commands of the portal, for three persons who are invited, removed and invited again.
 
 use meta::state::db::tables as t;
-use meta::state::portal::list_rosters;
+use meta::state::features::portal::list_rosters;
 use proto::portal::{DEVELOPMENT_ISSUER, TICKET_MS};
 use proto::prost::Message;
 use proto::wire::command::Action;

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use client::Tenant;
 use env::rpc::{Caller, Leader, Local};
-use meta::state::invariants::verify;
+use meta::state::checks::verify;
 use proto::limits::{DAY_MS, GRANT_MS, UNWITNESSED_MS_MAX};
 use proto::wire::change_request::Change;
 use proto::{ErrorCode, wire};

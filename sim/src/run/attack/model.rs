@@ -9,7 +9,7 @@ use std::sync::Arc;
 use env::KvRead;
 use meta::raft::inspect;
 use meta::state::db::tables as t;
-use meta::state::protect::time::JUMPS_MS_MAX;
+use meta::state::guards::time::JUMPS_MS_MAX;
 use proto::limits::HOUR_MS;
 use proto::prost::Message;
 use proto::wire;

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use env::{Clock, Env, Spawn};
 use meta::raft::inspect;
-use meta::state::invariants::verify::verify;
+use meta::state::checks::verify::verify;
 use proto::Level;
 use proto::limits::DAY_MS;
 use proto::wire::change_request::Change;

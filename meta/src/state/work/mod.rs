@@ -1,6 +1,0 @@
-//! The work of storage nodes: repairs, moves and drops are assigned from the tables, and nodes report the results.
-
-pub mod assign;
-pub mod batching;
-pub(super) mod index;
-pub(super) mod report;

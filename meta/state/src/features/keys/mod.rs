@@ -1,0 +1,6 @@
+//! The commands and queries about the keys of tenants.
+
+pub mod census;
+mod erasure;
+pub mod queries;
+mod rotation;

@@ -1,0 +1,95 @@
+//! The state behind the portal of tenants, from level 3 on.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | [`rows`] | the keys of the table `portal` |
+//! | [`roster`] | the members and invitations of a tenant |
+//! | [`sessions`] | sign-in and sign-out; an ID token works once |
+//! | [`acts`] | the changes that members make |
+//! | [`buckets`] | their buckets and settings |
+//! | [`files`] | the search for lost files, and their undelete |
+//! | [`manage`] | the changes that operators make |
+//! | [`events`] | the audit records, and the history that a tenant sees |
+//! | [`usage`] | one sample of a tenant's usage for each day |
+//! | [`views`] | the answers to the queries of members |
+//!
+//! A gateway has verified the person before a request arrives here. The state checks the session, the membership and the role again,
+//! so a removal takes effect in the order of the log. An act passes the same handler as the command of an operator or an S3 client,
+//! and therefore the freeze, too.
+
+mod acts;
+mod buckets;
+mod events;
+mod files;
+mod manage;
+mod roster;
+pub(super) mod rows;
+mod sessions;
+mod usage;
+pub(crate) mod views;
+
+use env::StorageError;
+use proto::wire::PortalRefusal;
+use proto::{Failure, InvalidInput};
+
+use crate::db::error::Error;
+
+pub use manage::list_rosters;
+pub use views::read_portal;
+
+/// Why a member's request has no result.
+#[derive(Debug)]
+enum PortalError {
+    Refused(PortalRefusal),
+    Storage(StorageError),
+}
+
+type PortalResult<T> = Result<T, PortalError>;
+
+/// Separates a refusal, which is an answer, from a failure of the store.
+fn settled<T>(result: PortalResult<T>) -> Result<Result<T, PortalRefusal>, StorageError> {
+    match result {
+        Ok(value) => Ok(Ok(value)),
+        Err(PortalError::Refused(refusal)) => Ok(Err(refusal)),
+        Err(PortalError::Storage(error)) => Err(error),
+    }
+}
+
+impl From<PortalRefusal> for PortalError {
+    fn from(refusal: PortalRefusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<Failure> for PortalError {
+    fn from(failure: Failure) -> Self {
+        Self::Refused(failure.into())
+    }
+}
+
+impl From<InvalidInput> for PortalError {
+    fn from(error: InvalidInput) -> Self {
+        Self::Refused(error.into())
+    }
+}
+
+impl From<StorageError> for PortalError {
+    fn from(error: StorageError) -> Self {
+        Self::Storage(error)
+    }
+}
+
+impl From<Error> for PortalError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Refused(failure) => failure.into(),
+            Error::Storage(error) => error.into(),
+        }
+    }
+}
+
+impl From<PortalRefusal> for Error {
+    fn from(refusal: PortalRefusal) -> Self {
+        Failure::new(refusal.problem().code(), refusal.message).into()
+    }
+}

@@ -1,0 +1,4 @@
+//! Values of the whole cluster.
+
+mod level;
+pub(crate) mod upkeep;

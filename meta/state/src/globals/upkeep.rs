@@ -1,0 +1,77 @@
+//! The row with backups, growth, the last restore, maintenance and the limits of nodes.
+
+use proto::limits::DAY_MS;
+use proto::{Timestamp, wire};
+use wire::outcome::Outcome;
+
+use crate::MetaState;
+use crate::db::error::Result;
+use crate::db::tables as t;
+use crate::db::tx::Tx;
+
+/// Samples of the usage that are kept: those of a month.
+const SAMPLES_MAX: usize = 31;
+
+impl MetaState {
+    /// Backups, growth, the last restore and maintenance.
+    pub fn upkeep(&self) -> &wire::Upkeep {
+        &self.upkeep
+    }
+
+    /// The time by which grants are judged when nodes search for orphans. This is settled time, but for some days after a
+    /// restore it stays at the time of the restored state. So the shards of the objects that were lost can still be salvaged.
+    pub fn orphan_time(&self) -> Timestamp {
+        let (restoration, settled) = (self.upkeep.restoration, self.settled_time());
+        let keeping = restoration.filter(|_| self.is_salvaging());
+        keeping.map_or(settled, |last| settled.min(Timestamp::from_millis(last.state_ms)))
+    }
+
+    /// Whether the metadata was restored lately. The lost changes may have kept versions that this state would purge or expire.
+    pub fn is_salvaging(&self) -> bool {
+        self.upkeep
+            .restoration
+            .is_some_and(|last| self.retention_time().as_millis() < last.orphans_kept_until_ms)
+    }
+
+    pub(crate) fn record_backup(&mut self, tx: &mut Tx<'_>, note: wire::NoteBackup) -> Result<Outcome> {
+        let now_ms = tx.now.as_millis();
+        self.change_upkeep(
+            tx,
+            |row| {
+                if note.is_drill { row.drill_ms = now_ms } else { row.backup_ms = now_ms }
+            },
+        );
+        Ok(Outcome::Done(true))
+    }
+
+    pub(crate) fn set_node_limits(&mut self, tx: &mut Tx<'_>, set: wire::SetNodeLimits) -> Result<Outcome> {
+        self.change_upkeep(tx, |row| {
+            let before = row.node_limits.unwrap_or_default();
+            row.node_limits = set.changes.map(|changes| wire::NodeLimits {
+                repair_bytes_per_s: changes.repair_bytes_per_s.or(before.repair_bytes_per_s),
+                move_bytes_per_s: changes.move_bytes_per_s.or(before.move_bytes_per_s),
+            });
+        });
+        Ok(Outcome::Done(true))
+    }
+
+    /// Adds a sample of the usage, if the last one is a day old.
+    pub(crate) fn sample_usage(&mut self, tx: &mut Tx<'_>) {
+        let time_ms = tx.now.as_millis();
+        if self.upkeep.usage.last().is_some_and(|last| time_ms < last.time_ms.saturating_add(DAY_MS)) {
+            return;
+        }
+        let groups = self.map.groups().values();
+        let bytes = groups.map(|group| self.slot_bytes(group.id).saturating_mul(group.slots.len() as u64));
+        let sample = wire::UsageSample { time_ms, bytes: bytes.fold(0, u64::saturating_add) };
+        self.change_upkeep(tx, |row| {
+            row.usage.push(sample);
+            row.usage.drain(..row.usage.len().saturating_sub(SAMPLES_MAX));
+        });
+    }
+
+    pub(crate) fn change_upkeep(&mut self, tx: &mut Tx<'_>, change: impl FnOnce(&mut wire::Upkeep)) {
+        change(&mut self.upkeep);
+        tx.put(t::UPKEEP, t::totals_key(), &*self.upkeep);
+    }
+}

@@ -1,0 +1,134 @@
+//! Refuses the changes of a tenant that is frozen or lacks room, and of an access key that is suspended.
+
+use proto::{ByteSize, ErrorCode, Failure, Timestamp, wire};
+use wire::change_request::Change;
+use wire::outcome::Outcome;
+
+use crate::MetaState;
+use crate::db::error::Result;
+use crate::db::tx::Tx;
+use crate::guards::watch::{Effect, caller};
+use crate::tenants::access_keys::check_not_suspended;
+use crate::versions::history;
+
+impl MetaState {
+    pub(super) fn admit(
+        &self,
+        tx: &Tx<'_>,
+        tenant: &str,
+        effect: Effect<'_>,
+        actor: &wire::Actor,
+    ) -> Result<(), Failure> {
+        self.access_keys.get(&actor.access_key).map_or(Ok(()), check_not_suspended)?;
+        let by_operator = tx.caller.as_ref().is_some_and(wire::Holder::is_operator);
+        match effect {
+            // The restore of a frozen tenant may switch object lock off, if it has found no lock.
+            Effect::Locks | Effect::Restores if self.restore_of(tenant).is_some() => {
+                self.check_writable(tenant, false)
+            }
+            Effect::Locks | Effect::Restores | Effect::Administers | Effect::Continues => Ok(()),
+            Effect::Withdraws(_) => Ok(()),
+            // A setting deletes nothing while the tenant is frozen, and operators have to correct the settings of an intruder.
+            Effect::Configures(_) if by_operator => Ok(()),
+            Effect::Writes | Effect::Configures(_) => self.check_writable(tenant, tx.lacks_room),
+            Effect::Removes | Effect::DeletesBuckets(_) | Effect::AddsKey => {
+                self.check_writable(tenant, false)
+            }
+        }
+    }
+
+    /// Refuses a write of a tenant that is frozen, or that lacks room for its deleted versions.
+    ///
+    /// # Errors
+    ///
+    /// `Locked`, `QuotaExceeded`.
+    pub fn check_writable(&self, tenant: &str, lacks_room: bool) -> Result<(), Failure> {
+        let Some(ledger) = self.ledger(tenant) else { return Ok(()) };
+        if let Some(wire::Frozen { since_ms, reason }) = &ledger.frozen {
+            let sentence = format!(
+                "tenant {tenant} is frozen since {}, by {reason}: it can be read, but not changed, until an operator thaws it",
+                Timestamp::from_millis(*since_ms)
+            );
+            return Err(Failure::new(ErrorCode::Locked, sentence));
+        }
+        if lacks_room {
+            let sentence = format!(
+                "the cluster has no room for more deleted data of tenant {tenant}: {} in {} deleted or replaced versions are \
+                 in their grace period; wait until the oldest are purged, or ask an operator to purge them",
+                ByteSize(ledger.deleted_bytes),
+                ledger.deleted_versions
+            );
+            return Err(Failure::new(ErrorCode::QuotaExceeded, sentence));
+        }
+        Ok(())
+    }
+
+    /// Whether nothing of the tenant may expire or be purged: it is frozen or being restored, or the metadata was restored.
+    pub fn is_held(&self, tenant: &str) -> bool {
+        self.is_frozen(tenant) || self.is_salvaging() || self.restore_of(tenant).is_some()
+    }
+
+    /// Whether the tenant can be read, but not changed.
+    pub fn is_frozen(&self, tenant: &str) -> bool {
+        self.ledger(tenant).is_some_and(|ledger| ledger.frozen.is_some())
+    }
+
+    pub(crate) fn freeze(&mut self, tx: &mut Tx<'_>, freeze: wire::Freeze) -> Result<Outcome> {
+        for tenant in self.named_or_all(freeze.tenant)? {
+            let reason = caller(tx).identity;
+            self.freeze_tenant(tx, &tenant, caller(tx), reason)?;
+        }
+        Ok(Outcome::Done(true))
+    }
+
+    pub(crate) fn freeze_tenant(
+        &mut self,
+        tx: &mut Tx<'_>,
+        tenant: &str,
+        actor: wire::Actor,
+        reason: String,
+    ) -> Result<()> {
+        if self.is_frozen(tenant) {
+            return Ok(());
+        }
+        let event = history::event(tx, actor, "freeze", &format!("by {reason}"));
+        let frozen = wire::Frozen { since_ms: tx.now.as_millis(), reason };
+        // A purge that operators have ordered before would go on at the thaw.
+        self.change_ledger(tx, tenant, |ledger| (ledger.frozen, ledger.purge_until_ms) = (Some(frozen), 0));
+        self.remember_event(tx, tenant, event)
+    }
+
+    pub(crate) fn thaw(&mut self, tx: &mut Tx<'_>, thaw: wire::Thaw) -> Result<Outcome> {
+        let mut tenants = self.named_or_all(thaw.tenant)?;
+        tenants.retain(|tenant| self.is_frozen(tenant));
+        if self.level() >= proto::Level::HISTORIES
+            && let Some(task) = tenants.iter().find_map(|tenant| self.restore_of(tenant))
+        {
+            return Err(task.refusal_of_thaw().into());
+        }
+        let now_ms = tx.now.as_millis();
+        for tenant in tenants {
+            self.change_ledger(tx, &tenant, |ledger| (ledger.frozen, ledger.thawed_ms) = (None, now_ms));
+            self.close_alarm(tx, &tenant)?;
+            // A restore that is approved later would undo the work since the thaw.
+            self.reject_requests(
+                tx,
+                |_, change| matches!(change, Change::Restore(it) if it.tenant == tenant),
+            );
+            self.forget_losses_of_keys(tx, &tenant);
+            let event = history::event(tx, caller(tx), "thaw", "");
+            self.remember_event(tx, &tenant, event)?;
+        }
+        Ok(Outcome::Done(true))
+    }
+
+    /// All tenants include those that are deleted, and have left deleted versions.
+    fn named_or_all(&self, tenant: String) -> Result<Vec<String>> {
+        if !tenant.is_empty() {
+            self.check_known(&tenant)?;
+            return Ok(vec![tenant]);
+        }
+        let deleted = self.ledgers.keys().filter(|name| !self.tenants.contains_key(*name));
+        Ok(self.tenants.keys().chain(deleted).cloned().collect())
+    }
+}

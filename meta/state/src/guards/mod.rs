@@ -1,0 +1,174 @@
+//! The rules that keep a single person, key or server from destroying data. `docs/security.md` has the threat model.
+//!
+//! | module | rule |
+//! | --- | --- |
+//! | [`time`] | cluster time needs the signatures of a majority, and its jumps end no retention |
+//! | [`lock`] | a locked version is not deleted |
+//! | [`deleted`], [`undelete`], [`purge`] | a deleted version can be restored during its grace |
+//! | [`changes`] | operators sign the changes that weaken protection |
+//! | [`revocations`] | one operator can stop a client, but no server, node or other operator |
+//! | [`audit`] | administrative acts leave a chain of records |
+//! | [`allowance`] | a tenant adds a limited number of bytes to the audit on one day |
+//! | [`extensions`] | retentions that only become longer are counted |
+//! | [`drops`] | a node learns from each server which shards are still needed |
+//! | [`successor`] | a snapshot achieves nothing that commands could not |
+//!
+//! The state machine takes signatures for genuine. Each server verifies them before it stores an entry: see [`Approval::Signatures`](proto::commands::Approval).
+
+pub mod activity;
+pub(crate) mod allowance;
+pub mod audit;
+pub mod drops;
+pub(crate) mod extensions;
+mod freeze;
+pub(crate) mod identity;
+pub(crate) mod losses;
+pub mod purge;
+pub(crate) mod revocations;
+pub mod time;
+pub mod watch;
+
+use env::{KvRead, StorageError};
+use proto::limits::DAY_MS;
+use proto::{ErrorCode, Failure, Identity, Serial, wire};
+use wire::outcome::Outcome;
+
+use crate::apply::approvals;
+use crate::db::error::Result;
+use crate::db::pending::Pending;
+use crate::db::tables as t;
+use crate::db::tx::{Tx, for_each_row, row};
+use crate::{MetaState, load_rows};
+
+/// The longest retention, until operators set another one.
+const LONGEST_RETENTION_MS: u64 = 400 * DAY_MS;
+
+impl MetaState {
+    pub(crate) fn load_protection(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
+        *self.protection = row(kv, t::PROTECTION, &t::totals_key())?.unwrap_or_default();
+        load_rows(kv, t::CHANGES, |signed| {
+            let (id, request) = approvals::Request::parse(signed)?;
+            self.requests.insert(id, request);
+            Ok(())
+        })?;
+        for_each_row(kv, t::REVOKED, t::whole_table(), |_, serial| {
+            self.revoked.insert(Serial::new(&serial));
+            Ok(())
+        })
+    }
+
+    /// Whether protection has begun. The leader begins it as soon as the cluster has reached its level.
+    pub fn is_protected(&self) -> bool {
+        self.protection.safeguards.is_some()
+    }
+
+    /// The settings of protection. All are off or zero before it has begun.
+    pub fn safeguards(&self) -> wire::Safeguards {
+        self.protection.safeguards.unwrap_or_default()
+    }
+
+    /// The row of protection.
+    pub fn protection(&self) -> &wire::ProtectionRow {
+        &self.protection
+    }
+
+    /// The revoked certificates.
+    pub fn revoked(&self) -> impl ExactSizeIterator<Item = &Serial> {
+        self.revoked.iter()
+    }
+
+    /// The data with which nodes check grants.
+    pub fn grant_rules(&self) -> Option<wire::GrantRules> {
+        Some(wire::GrantRules {
+            is_required: self.protection.safeguards?.needs_grants,
+            key: self.protection.grant_key.clone(),
+        })
+    }
+
+    /// The state of protection, for operators.
+    pub fn protection_status(&self) -> Option<wire::ProtectionStatus> {
+        let (keys, keys_total) = self.key_notices(self.totals.cluster_time_ms);
+        Some(wire::ProtectionStatus {
+            has_ledgers: self.has_ledgers(),
+            keys,
+            keys_total,
+            safeguards: Some(self.protection.safeguards?),
+            held_back_ms: self.protection.held_back_ms,
+            deleted_versions: self.totals.deleted_versions,
+            deleted_bytes: self.totals.deleted_bytes,
+            full_ms: self.full_ms(),
+            changes_waiting: u32::try_from(self.waiting_changes().count()).unwrap_or(u32::MAX),
+            alarm: self.protection.alarm.clone(),
+            ..Default::default()
+        })
+    }
+
+    pub(crate) fn begin_protection(
+        &mut self,
+        tx: &mut Tx<'_>,
+        begin: wire::BeginProtection,
+    ) -> Result<Outcome> {
+        if !self.is_protected() {
+            let (grace_ms, time_ms) = (begin.grace_ms, tx.now.as_millis());
+            self.change_protection(tx, |row| {
+                row.safeguards = Some(wire::Safeguards {
+                    grace_ms,
+                    longest_retention_ms: LONGEST_RETENTION_MS,
+                    on_full_disks: begin.on_full_disks,
+                    ..Default::default()
+                });
+                row.grant_key = begin.grant_key;
+                row.time = Some(wire::Witnessed { time_ms, testimonies: Vec::new() });
+            });
+        }
+        Ok(Outcome::Done(true))
+    }
+
+    /// Takes over the voters, in ascending order, as they are after the entry `index` of the log.
+    ///
+    /// # Errors
+    ///
+    /// Those of the store.
+    pub fn follow_voters(
+        &mut self,
+        kv: &dyn KvRead,
+        index: u64,
+        voters: Vec<u64>,
+        pending: &mut Pending,
+    ) -> Result<(), StorageError> {
+        if !self.is_protected() || self.protection.voters == voters {
+            return Ok(());
+        }
+        let mut tx = Tx::new(kv, pending, index, self.cluster_time());
+        self.record(&mut tx, None, audit::Act::new("set-voters", format!("{voters:?}")))?;
+        self.change_protection(&mut tx, |row| {
+            row.former_members.append(&mut row.voters);
+            row.former_members.retain(|id| !voters.contains(id));
+            row.has_several_witnesses |= voters.len() > 1;
+            row.voters = voters;
+        });
+        tx.put(t::TOTALS, t::totals_key(), &self.totals);
+        self.settle_charges(&mut tx)
+    }
+
+    pub(crate) fn change_protection(
+        &mut self,
+        tx: &mut Tx<'_>,
+        change: impl FnOnce(&mut wire::ProtectionRow),
+    ) {
+        change(&mut self.protection);
+        tx.put(t::PROTECTION, t::totals_key(), &*self.protection);
+    }
+
+    pub(crate) fn protected(&self) -> Result<(), Failure> {
+        let early =
+            || Failure::new(ErrorCode::Unavailable, "the leader has not begun protection yet: try again");
+        self.is_protected().then_some(()).ok_or_else(early)
+    }
+
+    /// The signer, unless its certificate is revoked.
+    pub(crate) fn signer(&self, signature: &wire::Signature) -> Option<Identity> {
+        let holder = signature.holder.as_ref()?;
+        holder.identity.parse().ok().filter(|_| !self.is_revoked(holder))
+    }
+}

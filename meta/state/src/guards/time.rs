@@ -1,0 +1,273 @@
+//! Cluster time that neither one server nor a source of time can push.
+//!
+//! *Cluster time* is at most five minutes ahead of the time that a majority of the voters has signed. Signatures can be
+//! checked at any later time, so a server with a wrong clock follows the log like any other.
+//!
+//! *Retention time* ends retentions, graces and the lives of expiring objects. It is cluster time less the jumps that were held
+//! back. A jump is the part of a step that the leader's monotonic clock has not seen: an outage, or a change of the clocks.
+//!
+//! *Settled time* is cluster time less the last jump that was held back. Outcomes of commands and orphaned shards are dropped by
+//! settled time. So from level 3 on, cluster time can return as far as settled time when the clocks do, and no id becomes valid
+//! again whose outcome or shards are gone. Going back further takes the signatures of operators.
+
+use std::collections::BTreeMap;
+
+use proto::limits::{DAY_MS, GRANT_MS, UNWITNESSED_MS_MAX};
+use proto::time::Period;
+use proto::{CommandId, ErrorCode, Identity, Level, Timestamp, wire};
+use wire::outcome::Outcome;
+
+use super::audit::Act;
+use crate::MetaState;
+use crate::db::error::{Result, invalid, refuse};
+use crate::db::parse::{TIME_MS_MAX, check_age, is_far_ahead};
+use crate::db::tx::Tx;
+
+/// Jumps of this length in all count as ordinary time within each [`JUMPS_WINDOW_MS`].
+pub const JUMPS_MS_MAX: u64 = DAY_MS;
+const JUMPS_WINDOW_MS: u64 = 30 * DAY_MS;
+/// The leader measures the time between two commands with at most this error.
+const ELAPSED_ERROR_MS: u64 = 5_000;
+/// Operators set cluster time back by at least this much, so that the ids in use are too far ahead to be accepted afterwards.
+const SET_BACK_MS_MIN: u64 = 2 * GRANT_MS;
+
+impl MetaState {
+    /// The latest time that a majority has signed; at first the time at which protection began.
+    pub fn witnessed_ms(&self) -> Option<u64> {
+        self.protection.time.as_ref().map(|time| time.time_ms)
+    }
+
+    /// Limits the reading of a clock to the time that cluster time may reach now.
+    pub fn limit_time(&self, time: Timestamp) -> Timestamp {
+        let limit = self.witnessed_ms().map_or(u64::MAX, |ms| ms.saturating_add(UNWITNESSED_MS_MAX));
+        time.min(Timestamp::from_millis(limit))
+    }
+
+    /// Retention time.
+    pub fn retention_time(&self) -> Timestamp {
+        self.retention_time_at(Timestamp::ZERO)
+    }
+
+    /// The retention time of a command that is proposed at `wall`.
+    pub fn retention_time_at(&self, wall: Timestamp) -> Timestamp {
+        let time = self.cluster_time().max(self.limit_time(wall));
+        Timestamp::from_millis(
+            time.as_millis()
+                .saturating_sub(self.protection.held_back_ms)
+                .max(self.protection.retention_ms_min),
+        )
+    }
+
+    /// Settled time. It falls only when operators set cluster time back.
+    pub fn settled_time(&self) -> Timestamp {
+        self.settled_time_at(Timestamp::ZERO)
+    }
+
+    /// The settled time of a command that is proposed at `wall`.
+    pub fn settled_time_at(&self, wall: Timestamp) -> Timestamp {
+        let time = self.cluster_time().max(wall);
+        Timestamp::from_millis(time.as_millis().saturating_sub(self.protection.undoable_ms))
+    }
+
+    /// Checks that a command with this id is still accepted.
+    pub(crate) fn check_command_age(&self, id: CommandId) -> Result<()> {
+        let is_ahead = self.protection.returned.is_some() && is_far_ahead(id.made(), self.cluster_time());
+        if is_ahead || id.made().as_millis() < self.protection.command_ms_min {
+            let sentence = "cluster time was set back after the command was made; whether it was carried out can \
+                            no longer be told: look at the result, then send a new command";
+            return Err(refuse(ErrorCode::CommandExpired, sentence));
+        }
+        check_age(id, self.cluster_time())
+    }
+
+    /// Whether cluster time goes back to this time once a majority has signed it.
+    pub fn may_go_back_to(&self, time_ms: u64) -> bool {
+        let (from_ms, now_ms) = (self.protection.set_back_to_ms, self.totals.cluster_time_ms);
+        self.undoes_jump(time_ms)
+            || from_ms > 0 && (from_ms..now_ms.saturating_sub(SET_BACK_MS_MIN)).contains(&time_ms)
+    }
+
+    /// Whether a time lies within the last jump. The servers have signed no such time before the jump or after it, so a leader
+    /// has no old signatures with which it could undo a jump that was real.
+    pub(crate) fn undoes_jump(&self, time_ms: u64) -> bool {
+        let end_ms = self.protection.jumped_to_ms.saturating_sub(UNWITNESSED_MS_MAX);
+        (self.settled_time().as_millis()..end_ms).contains(&time_ms)
+    }
+
+    /// The time to which the clocks of a majority have returned, if cluster time may follow them.
+    pub fn returned_time(&self, clocks: &[wire::Testimony]) -> Option<u64> {
+        let returned: Vec<_> =
+            clocks.iter().filter(|clock| self.may_go_back_to(clock.time_ms)).cloned().collect();
+        self.majority_time(&returned)
+    }
+
+    /// The time that a majority of the voters has signed.
+    pub fn majority_time(&self, clocks: &[wire::Testimony]) -> Option<u64> {
+        let voters = &self.protection.voters;
+        self.time_of_servers(clocks, voters.len() / 2 + 1, |id| voters.contains(&id))
+    }
+
+    /// The time that two servers have signed, or the only server of a cluster that never had more.
+    pub(crate) fn seconded_time(&self, testimonies: &[wire::Testimony]) -> Option<u64> {
+        let needed = 1 + usize::from(self.protection.has_several_witnesses);
+        self.time_of_servers(testimonies, needed, |id| !self.protection.former_members.contains(&id))
+    }
+
+    /// The latest time that `needed` different metadata servers have reached.
+    fn time_of_servers(
+        &self,
+        testimonies: &[wire::Testimony],
+        needed: usize,
+        counts: impl Fn(u64) -> bool,
+    ) -> Option<u64> {
+        let of_server = |testimony: &wire::Testimony| match self.signer(testimony.signature.as_ref()?)? {
+            Identity::Meta(id) if counts(id.0) => Some((id, testimony.time_ms)),
+            _ => None,
+        };
+        let by_server: BTreeMap<_, _> = testimonies.iter().filter_map(of_server).collect();
+        let mut times: Vec<u64> = by_server.into_values().collect();
+        times.sort_unstable();
+        times.get(times.len().checked_sub(needed)?).copied()
+    }
+
+    pub(crate) fn attest_time(&mut self, tx: &mut Tx<'_>, witness: wire::WitnessTime) -> Result<Outcome> {
+        if let Some(time_ms) = self.returned_time(&witness.clocks) {
+            self.go_back(tx, wire::Witnessed { time_ms, testimonies: witness.clocks })?;
+            return Ok(Outcome::Done(true));
+        }
+        let time_ms =
+            self.majority_time(&witness.clocks).filter(|ms| *ms <= TIME_MS_MAX - UNWITNESSED_MS_MAX);
+        let time_ms = time_ms.ok_or_else(|| invalid("no majority of the voters has signed this time"))?;
+        let step_ms = time_ms.saturating_sub(self.witnessed_ms().unwrap_or_default());
+        if step_ms == 0 {
+            return Ok(Outcome::Done(true));
+        }
+        let retention_ms = self.retention_time().as_millis();
+        let is_seconded = self.seconded_time(&witness.clocks).is_some();
+        let gain_ms = time_ms.saturating_sub(self.totals.cluster_time_ms);
+        self.totals.cluster_time_ms = self.totals.cluster_time_ms.max(time_ms);
+        let held_ms = if is_seconded {
+            let jump_ms = step_ms.saturating_sub(witness.elapsed_ms.saturating_add(ELAPSED_ERROR_MS));
+            held_of_jump(&mut self.protection, jump_ms, retention_ms)
+        } else {
+            // The only voter may have removed the others itself.
+            step_ms
+        };
+        let is_undoable = is_seconded && held_ms > 0 && self.level() >= Level::RECOVERY;
+        tx.now = self.cluster_time();
+        self.sample_tenants(tx, self.totals.cluster_time_ms - gain_ms)?;
+        self.change_protection(tx, |row| {
+            row.time = Some(wire::Witnessed { time_ms, testimonies: witness.clocks });
+            row.retention_ms_min = retention_ms;
+            row.held_back_ms = row.held_back_ms.saturating_add(held_ms);
+            row.set_back_to_ms = 0;
+            if is_undoable {
+                (row.undoable_ms, row.jumped_to_ms) = (held_ms.min(gain_ms), time_ms);
+            }
+        });
+        self.sample_usage(tx);
+        if is_seconded && held_ms > 0 {
+            self.record(tx, None, Act::new("hold-back-time", Period(held_ms)))?;
+        }
+        Ok(Outcome::Done(true))
+    }
+
+    /// Lets cluster time follow the clocks back. The leader then has them signed.
+    pub(crate) fn allow_set_back(&mut self, tx: &mut Tx<'_>, time_ms: u64) -> Result<()> {
+        if time_ms == 0 || time_ms.saturating_add(SET_BACK_MS_MIN) >= self.totals.cluster_time_ms {
+            return Err(invalid(format!(
+                "cluster time {} is not more than {} ahead: it stands still until the clocks reach it",
+                tx.now,
+                Period(SET_BACK_MS_MIN)
+            )));
+        }
+        self.change_protection(tx, |row| row.set_back_to_ms = time_ms);
+        Ok(())
+    }
+
+    /// Sets cluster time back to the signed clocks.
+    fn go_back(&mut self, tx: &mut Tx<'_>, clocks: wire::Witnessed) -> Result<()> {
+        let (from, time_ms) = (self.cluster_time(), clocks.time_ms);
+        let (distance_ms, undoes_jump) =
+            (from.as_millis().saturating_sub(time_ms), self.undoes_jump(time_ms));
+        let retention_ms = self.retention_time().as_millis().min(time_ms);
+        self.totals.cluster_time_ms = time_ms;
+        tx.now = self.cluster_time();
+        self.change_protection(tx, |row| {
+            row.held_back_ms = row.held_back_ms.saturating_sub(distance_ms);
+            row.jumps_since_ms = row.jumps_since_ms.min(retention_ms);
+            // The rest of the jump is real time, such as that of a restart. It is judged like any other jump.
+            let rest_ms = row.undoable_ms.saturating_sub(distance_ms);
+            row.undoable_ms = held_of_jump(row, rest_ms, retention_ms);
+            row.held_back_ms = row.held_back_ms.saturating_sub(rest_ms - row.undoable_ms);
+            row.jumped_to_ms = row.jumped_to_ms.min(time_ms);
+            (row.retention_ms_min, row.set_back_to_ms) = (retention_ms, 0);
+            (row.time, row.returned) = (Some(clocks.clone()), Some(clocks));
+        });
+        if !undoes_jump {
+            self.end_leases(tx)?;
+        }
+        self.forget_the_future(tx);
+        Ok(self.record(tx, None, Act::new("set-time-back", format!("from {from}")))?)
+    }
+
+    /// Refuses from now on the commands and the extents of the time before. Their outcomes and shards may have been dropped.
+    fn end_leases(&mut self, tx: &mut Tx<'_>) -> Result<()> {
+        let now_ms = tx.now.as_millis();
+        self.change_protection(tx, |row| row.command_ms_min = now_ms);
+        let groups: Vec<_> = self.map.groups().values().cloned().collect();
+        for mut group in groups {
+            let epoch = proto::Epoch(group.epoch.0.saturating_add(1));
+            group.epoch = epoch;
+            group.slots.iter_mut().for_each(|slot| slot.since_epoch = epoch);
+            self.put_group(tx, group)?;
+        }
+        self.map_changed();
+        Ok(())
+    }
+
+    /// Lowers the times in the future for which the cluster would otherwise wait.
+    fn forget_the_future(&mut self, tx: &mut Tx<'_>) {
+        let now_ms = tx.now.as_millis();
+        let lower = |ms: &mut u64| *ms = now_ms.min(*ms);
+        lower(&mut self.totals.purged_to_ms);
+        self.change_protection(tx, |row| row.alarm.iter_mut().for_each(|alarm| lower(&mut alarm.time_ms)));
+        self.change_upkeep(tx, |row| {
+            lower(&mut row.backup_ms);
+            lower(&mut row.drill_ms);
+            row.usage.retain(|sample| sample.time_ms <= now_ms);
+            row.maintenance.retain(|maintenance| maintenance.since_ms <= now_ms);
+        });
+        self.lower_disk_events(tx);
+        // These requests would not lapse.
+        self.reject_requests(tx, |id, _| id.made().as_millis() > now_ms);
+        for tenant in self.ledgers.keys().cloned().collect::<Vec<_>>() {
+            self.change_ledger(tx, &tenant, |ledger| {
+                ledger.frozen.iter_mut().for_each(|frozen| lower(&mut frozen.since_ms));
+                ledger.alarm.iter_mut().for_each(|alarm| lower(&mut alarm.began_ms));
+                lower(&mut ledger.thawed_ms);
+                lower(&mut ledger.complete_from_ms);
+                // An order to purge must not reach the deletions that are still to come.
+                ledger.purge_until_ms = ledger.purge_until_ms.min(now_ms.saturating_sub(1));
+            });
+        }
+    }
+
+    /// The time of a change by the right clocks. A change that is dated in the future was made before cluster time last went back.
+    pub(crate) fn corrected_ms(&self, dated_ms: u64, now: Timestamp) -> u64 {
+        let returned = self.protection.returned.as_ref().filter(|_| dated_ms > now.as_millis());
+        returned.map_or(dated_ms, |returned| returned.time_ms)
+    }
+}
+
+/// Counts a jump, and returns the time to hold back: nothing or all of it.
+fn held_of_jump(row: &mut wire::ProtectionRow, jump_ms: u64, retention_ms: u64) -> u64 {
+    if jump_ms > 0 && retention_ms >= row.jumps_since_ms.saturating_add(JUMPS_WINDOW_MS) {
+        (row.jumps_since_ms, row.jumps_ms) = (retention_ms, 0);
+    }
+    if row.jumps_ms.saturating_add(jump_ms) > JUMPS_MS_MAX {
+        return jump_ms;
+    }
+    row.jumps_ms += jump_ms;
+    0
+}

@@ -1,0 +1,227 @@
+//! Notices, stops and undoes an attack on a tenant, from level 3 on. `docs/protection.md` describes it for operators.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | [`ledger`] | one row for each tenant, with its deleted bytes, its freeze, its limit and its alarm |
+//! | [`freeze`] | a frozen tenant loses no version |
+//! | [`losses`] | the losses of 24 hours raise the alarm, and reach limits |
+//! | [`activity`] | the changes of each actor, by the hour |
+//! | [`history`] | the earlier settings of buckets, and the earlier tags and locks of versions |
+//! | `past` | the versions that a key had at a time |
+//! | [`restore`] | the task that restores a tenant to a point in time |
+//!
+//! Every change of a tenant passes [`MetaState::watched`], which asks the freeze before the handler, and counts afterwards.
+
+use proto::commands::AuditContext;
+use proto::{BucketId, Level, TaskId, TenantId, wire};
+use wire::command::Action;
+use wire::outcome::Outcome;
+
+use crate::MetaState;
+use crate::db::error::Result;
+use crate::db::tx::Tx;
+use crate::versions::history;
+
+/// The effects of one command on the objects of its tenant. Handlers add to it.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Tally {
+    pub(crate) put: wire::Quantity,
+    /// Versions that were replaced, deleted or expired.
+    pub(crate) lost: wire::Quantity,
+    pub(super) settings: u64,
+    pub(crate) tags: u64,
+    pub(crate) acls: u64,
+    pub(crate) locks: u64,
+}
+
+/// The way in which a command changes a tenant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Effect<'a> {
+    /// It adds objects or parts, or changes their tags or ACLs.
+    Writes,
+    /// It deletes or completes, or weakens a lock. It needs no further space.
+    Removes,
+    /// An operator brings versions back from a vault.
+    Restores,
+    /// It makes a lock stronger.
+    Locks,
+    /// It creates a bucket, or changes its settings.
+    Configures(&'a str),
+    /// It ends the public access to a bucket.
+    Withdraws(&'a str),
+    /// It deletes this bucket, or all buckets if the name is empty.
+    DeletesBuckets(&'a str),
+    /// It creates an access key.
+    AddsKey,
+    /// An operator changes a limit, or takes a right away.
+    Administers,
+    /// The cluster goes on with a deletion that was accepted earlier.
+    Continues,
+}
+
+/// The tenant in whose name a request writes, if that takes space on disks or metadata servers.
+pub fn writing_tenant(action: &Action) -> Option<&str> {
+    let (tenant, effect) = requested_effect(action)?;
+    matches!(effect, Effect::Writes | Effect::Configures(_)).then_some(tenant)
+}
+
+/// Whether the action changes a tenant, so that its command has to name the caller.
+pub fn changes_a_tenant(action: &Action) -> bool {
+    requested_effect(action).is_some() || matches!(action, Action::PortalAct(_) | Action::ManagePortal(_))
+}
+
+fn requested_effect(action: &Action) -> Option<(&str, Effect<'_>)> {
+    Some(match action {
+        Action::CommitObject(wire::CommitObject { tenant, .. })
+        | Action::CopyObject(wire::CopyObject { tenant, .. })
+        | Action::CreateUpload(wire::CreateUpload { tenant, .. })
+        | Action::SetObjectAccess(wire::SetObjectAccess { tenant, .. })
+        | Action::SetObjectTags(wire::SetObjectTags { tenant, .. }) => (tenant, Effect::Writes),
+        Action::DeleteObject(wire::DeleteObject { tenant, .. })
+        | Action::DeleteObjects(wire::DeleteObjects { tenant, .. })
+        | Action::CompleteUpload(wire::CompleteUpload { tenant, .. })
+        | Action::AbortUpload(wire::AbortUpload { tenant, .. })
+        | Action::SetLock(wire::SetLock { tenant, bypass: true, .. }) => (tenant, Effect::Removes),
+        Action::ImportVersions(import) => {
+            (&import.tenant, if import.is_restore { Effect::Restores } else { Effect::Writes })
+        }
+        Action::SetLock(set) => (&set.tenant, Effect::Locks),
+        Action::SetBucket(set) if set.is_withdrawal() => (&set.tenant, Effect::Withdraws(&set.bucket)),
+        Action::CreateBucket(wire::CreateBucket { tenant, bucket, .. })
+        | Action::SetBucket(wire::SetBucket { tenant, bucket, .. })
+        | Action::SetBucketLock(wire::SetBucketLock { tenant, bucket, .. }) => {
+            (tenant, Effect::Configures(bucket))
+        }
+        Action::DeleteBucket(delete) => (&delete.tenant, Effect::DeletesBuckets(&delete.bucket)),
+        Action::DeleteTenant(delete) => (&delete.tenant, Effect::DeletesBuckets("")),
+        Action::BeginTask(begin) if begin.kind().is_deletion() => {
+            let is_tenant = begin.kind() == wire::TaskKind::DeleteTenant;
+            (&begin.tenant, Effect::DeletesBuckets(if is_tenant { "" } else { &begin.bucket }))
+        }
+        Action::AddAccessKey(add) => (&add.key.as_ref()?.tenant, Effect::AddsKey),
+        Action::SetTenant(wire::SetTenant { tenant, .. })
+        | Action::SetLossRules(wire::SetLossRules { tenant, .. }) => (tenant, Effect::Administers),
+        _ => return None,
+    })
+}
+
+impl MetaState {
+    /// Whether the cluster keeps ledgers.
+    pub fn has_ledgers(&self) -> bool {
+        self.level() >= Level::RECOVERY
+    }
+
+    /// Calls the handler of an action. A change of a tenant is checked before, and recorded afterwards.
+    pub(crate) fn watched(
+        &mut self,
+        tx: &mut Tx<'_>,
+        action: Action,
+        handler: impl FnOnce(&mut Self, &mut Tx<'_>, Action) -> Result<Outcome>,
+    ) -> Result<Outcome> {
+        let Some((tenant, effect)) = self.effect(&action).filter(|_| self.has_ledgers()) else {
+            return handler(self, tx, action);
+        };
+        let (tenant, actor) = (tenant.to_owned(), self.actor(tx, &action, tenant));
+        self.admit(tx, &tenant, effect, &actor)?;
+        let counts_losses = effect != Effect::Restores;
+        let buckets = match effect {
+            Effect::DeletesBuckets("") => self.bucket_names(&tenant).map(str::to_owned).collect(),
+            Effect::Configures(bucket) | Effect::Withdraws(bucket) | Effect::DeletesBuckets(bucket) => {
+                vec![bucket.to_owned()]
+            }
+            _ => Vec::new(),
+        };
+        let is_of_tenant =
+            matches!(effect, Effect::AddsKey | Effect::Administers | Effect::DeletesBuckets(""));
+        let event = (is_of_tenant || !buckets.is_empty())
+            .then(|| action.audit(AuditContext { by_operator: true, level: self.level() }))
+            .flatten()
+            .map(|text| history::event(tx, actor.clone(), text.name, &text.detail));
+        let before = buckets.iter().map(|bucket| self.bucket_state(tx, &tenant, bucket));
+        let before = before.collect::<Result<Vec<_>>>()?;
+
+        let outcome = handler(self, tx, action)?;
+
+        if let Some(event) = event {
+            for (bucket, before) in buckets.iter().zip(before) {
+                tx.tally.settings +=
+                    u64::from(self.remember_bucket_state(tx, &tenant, bucket, before, &event)?);
+            }
+            if is_of_tenant {
+                self.remember_event(tx, &tenant, event)?;
+            }
+        }
+        let tally = std::mem::take(&mut tx.tally);
+        if tally != Tally::default() {
+            self.record_activity(tx, &tenant, &actor, tally)?;
+        }
+        if tally.lost.versions > 0 && counts_losses {
+            self.count_losses(tx, &tenant, &actor, tally.lost)?;
+        }
+        Ok(outcome)
+    }
+
+    /// Counts the effects of a member's undelete like those of a client, since the member's account may be stolen.
+    pub(crate) fn count_own_undelete(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
+        let actor = caller(tx);
+        let tally = std::mem::take(&mut tx.tally);
+        self.record_activity(tx, tenant, &actor, tally)?;
+        if tally.lost.versions > 0 {
+            self.count_losses(tx, tenant, &actor, tally.lost)?;
+        }
+        Ok(())
+    }
+
+    /// The tenant that an action changes.
+    pub(crate) fn changed_tenant<'a>(&'a self, action: &'a Action) -> Option<&'a str> {
+        self.effect(action).map(|(tenant, _)| tenant)
+    }
+
+    /// Whether a freeze, or the suspension of the access key, may refuse the action.
+    pub fn is_restricted(&self, action: &Action, access_key: &str) -> bool {
+        self.changed_tenant(action).is_some_and(|tenant| self.is_frozen(tenant))
+            || self.access_keys.get(access_key).is_some_and(|key| key.suspended_ms != 0)
+    }
+
+    fn effect<'a>(&'a self, action: &'a Action) -> Option<(&'a str, Effect<'a>)> {
+        match action {
+            Action::Expire(expire) => Some((self.names_of(BucketId(expire.bucket))?.0, Effect::Removes)),
+            Action::Clear(clear) => Some((&self.tasks.get(TaskId(clear.task))?.tenant, Effect::Continues)),
+            Action::DeleteAccessKey(wire::DeleteAccessKey { id, .. })
+            | Action::SetAccessKey(wire::SetAccessKey { id, .. }) => {
+                Some((&self.access_keys.get(id)?.tenant, Effect::Administers))
+            }
+            _ => requested_effect(action),
+        }
+    }
+
+    /// A gateway may name any access key. Only a key of the tenant counts, so that the number of actors is bounded.
+    fn actor(&self, tx: &Tx<'_>, action: &Action, tenant: &str) -> wire::Actor {
+        let of_cluster = |identity: String| wire::Actor { identity, ..Default::default() };
+        match action {
+            Action::Expire(_) => of_cluster("expiry rules".to_owned()),
+            Action::Clear(clear) => of_cluster(format!("task {}", clear.task)),
+            _ if self.access_keys.get(&tx.access_key).is_some_and(|key| key.tenant == tenant) => {
+                wire::Actor { access_key: tx.access_key.clone(), ..Default::default() }
+            }
+            _ => caller(tx),
+        }
+    }
+
+    pub(crate) fn bucket_names(&self, tenant: &str) -> impl Iterator<Item = &str> {
+        let id = self.tenants.get(tenant).map(|row| TenantId(row.id));
+        id.into_iter().flat_map(|id| self.buckets_of(id)).map(|row| row.name.as_str())
+    }
+}
+
+/// The member for whom the portal acts, or the certificate that has sent the command.
+pub(crate) fn caller(tx: &Tx<'_>) -> wire::Actor {
+    if !tx.person.is_empty() {
+        return wire::Actor { identity: tx.person.clone(), ..Default::default() };
+    }
+    let is_valid = |holder: &wire::Holder| {
+        holder.identity.parse::<proto::Identity>().is_ok() && holder.serial.len() <= proto::Serial::BYTES
+    };
+    let wire::Holder { identity, serial } = tx.caller.clone().filter(is_valid).unwrap_or_default();
+    wire::Actor { identity, serial, access_key: String::new() }
+}

@@ -1,0 +1,270 @@
+//! A vault turns one recovery point of each collection into its own tenants and buckets. They share the bytes of the copies.
+//!
+//! Each copy ends with an empty point, so the history expires after its usual retention. The rows of a point may contradict each
+//! other if the source was hostile. Such rows are adjusted and never refused, since a take-over cannot be undone halfway.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use env::KvRead;
+use proto::limits::{NULL_VERSION, VERSIONS_PER_MS_MAX};
+use proto::wire::{self, Collection, CopyHead, ObjectRow, SitePhase, Versioning, Walk};
+use proto::{BucketId, ErrorCode, Timestamp};
+
+use super::keys;
+use super::points::{complete, point_as_of};
+use super::rows::{copies, from_copy, has_same_content, name_of, to_copy};
+use crate::MetaState;
+use crate::db::error::{Result, refuse};
+use crate::db::tables as t;
+use crate::db::tx::{Tx, decode};
+use crate::guards::audit::Act;
+use crate::versions::older::find_version;
+
+/// New versions begin this far above the highest copied one, for a source whose numbers are ahead of the vault's clock.
+const VERSIONS_UNSEEN: u64 = 1 << 28;
+
+impl MetaState {
+    pub(crate) fn begin_take_over(&mut self, tx: &mut Tx<'_>, take_over: wire::TakeOver) -> Result<()> {
+        self.following()?;
+        let versions_total = self.versions_as_of(&tx.view(), take_over.as_of_ms)?;
+        if take_over.is_final {
+            self.check_nothing_later(take_over.as_of_ms)?;
+        }
+        // The source has given numbers to puts that never arrived. All of them are below the number that follows from the time.
+        let by_time = tx.now.as_millis().saturating_mul(VERSIONS_PER_MS_MAX);
+        let first =
+            by_time.max(self.vault().highest_version.saturating_add(VERSIONS_UNSEEN)).max(tx.version.0);
+        self.totals.version_base = self.totals.version_base.saturating_add(first - tx.version.0);
+        self.begin_phase(tx, SitePhase::TakingOver);
+        self.begin_taking_keys(tx);
+        let walk =
+            Walk { collection: self.copy_after(Collection::default()), versions_total, ..Default::default() };
+        self.change_vault(tx, |vault| {
+            (vault.take_over, vault.walk, vault.highest_version, vault.pull) =
+                (Some(take_over), Some(walk), first, None);
+        });
+        Ok(())
+    }
+
+    /// The second operator may approve a day after the first one has compared both sites.
+    fn check_nothing_later(&self, as_of_ms: u64) -> Result<()> {
+        let is_current = |head: &CopyHead| {
+            let position = head.bookmark.as_ref().map_or(0, |bookmark| bookmark.position);
+            !head.has_changes()
+                && head.recovery_point().is_some_and(|point| point.completed_ms <= as_of_ms)
+                && head.lag.as_ref().is_none_or(|lag| lag.position <= position)
+        };
+        let has_gap = |copy: &&wire::TenantCopy| {
+            copy.gap_ms != 0 && self.heads_of(&copy.tenant).any(|head| head.missing > 0)
+        };
+        if let Some(wire::TenantCopy { tenant, .. }) = self.sites.tenants.values().find(has_gap) {
+            let sentence = format!(
+                "the copy lacks versions of tenant {tenant}: restart the puller to ask for them again, or give them up with `clusterctl vault accept {tenant}`"
+            );
+            return Err(refuse(ErrorCode::PreconditionFailed, sentence));
+        }
+        let changed = self.sites.heads.iter().find(|(name, head)| !name.is_audit() && !is_current(head));
+        changed.map_or(Ok(()), |(name, _)| {
+            let sentence = format!("the source has changed {name} since the request: freeze its tenants, and request the take-over again");
+            Err(refuse(ErrorCode::PreconditionFailed, sentence))
+        })
+    }
+
+    fn versions_as_of(&self, kv: &dyn KvRead, as_of_ms: u64) -> Result<u64> {
+        let (time, mut versions) = (Timestamp::from_millis(as_of_ms), None::<u64>);
+        for head in self.sites.heads.values().filter(|head| !head.collection().is_audit()) {
+            match point_as_of(kv, head, as_of_ms)? {
+                Some(point) => {
+                    versions = Some(versions.unwrap_or(0).saturating_add(point.summary().versions))
+                }
+                None if head.expired == 0 || point_as_of(kv, head, u64::MAX)?.is_none() => {}
+                None => {
+                    let sentence = format!(
+                        "the point of {} as of {time} has expired: choose a later time",
+                        head.collection()
+                    );
+                    return Err(refuse(ErrorCode::PreconditionFailed, sentence));
+                }
+            }
+        }
+        versions.ok_or_else(|| {
+            refuse(ErrorCode::PreconditionFailed, format!("the vault had no recovery point at {time}"))
+        })
+    }
+
+    /// The audit log has the first name, so it is never taken over.
+    fn copy_after(&self, name: Collection) -> Option<Collection> {
+        self.sites.heads.range((Bound::Excluded(name), Bound::Unbounded)).next().map(|(name, _)| name.clone())
+    }
+
+    pub(super) fn continue_take_over(&mut self, tx: &mut Tx<'_>, rows_max: usize) -> Result<()> {
+        let mut walk = self.vault().walk.clone().unwrap_or_default();
+        let Some(of) = walk.collection.clone() else {
+            self.change_vault(tx, |vault| vault.set_phase(SitePhase::Serving));
+            if self.vault().take_over.is_some_and(|take_over| take_over.freezes) {
+                let actor = wire::Actor { identity: "the take-over".to_owned(), ..Default::default() };
+                for tenant in Vec::from_iter(self.tenants.keys().cloned()) {
+                    self.freeze_tenant(tx, &tenant, actor.clone(), actor.identity.clone())?;
+                }
+            }
+            let detail = format!("versions {}, skipped {}", walk.versions_done, walk.versions_skipped);
+            return Ok(self.record(tx, None, Act::new("end-take-over", detail))?);
+        };
+        let mut head = self.head_or_new(&of);
+        if walk.after.is_none() && head.has_changes() {
+            complete(tx, &mut head, None);
+        }
+        let point = point_as_of(&tx.view(), &head, self.vault().take_over.unwrap_or_default().as_of_ms)?;
+        let rows;
+        (rows, walk.after) = copies(&tx.view(), &of, walk.after.as_ref(), rows_max)?;
+        for (key, mut row) in rows {
+            let stay = row.stay.unwrap_or_default();
+            if !of.is_bucket() && key.is_empty() {
+                self.install_keys(tx, &of.tenant, &row, point.as_ref().map_or(0, |point| point.number))?;
+            }
+            match point.as_ref().filter(|point| stay.includes(point.number)) {
+                Some(_) if row.version == 0 => self.install_record(tx, &of, &key, row.inline.clone())?,
+                Some(_) if row.is_missing => walk.versions_skipped += 1,
+                Some(_) => self.install_version(tx, &of, &key, &mut row, &mut walk)?,
+                None => {}
+            }
+            if stay.left == 0 {
+                self.leave(tx, &mut head, &key, row)?;
+            }
+        }
+        if walk.after.is_none() {
+            complete(tx, &mut head, None);
+            if !of.is_bucket() {
+                self.end_served_tenant(tx, &of.tenant)?;
+            }
+            (walk.collection, walk.newer_key) = (self.copy_after(of), Bytes::new());
+        }
+        self.put_head(tx, CopyHead { bookmark: None, ..head });
+        self.change_vault(tx, |vault| vault.walk = Some(walk));
+        Ok(())
+    }
+
+    fn install_tenant(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
+        self.add_tenant(tx, tenant)?;
+        // The versions that the source had deleted are not here, so a restore to an earlier time would be incomplete.
+        let now_ms = tx.now.as_millis();
+        self.change_ledger(tx, tenant, |ledger| ledger.complete_from_ms = now_ms);
+        Ok(())
+    }
+
+    fn install_bucket(&mut self, tx: &mut Tx<'_>, of: &Collection) -> Result<BucketId> {
+        if self.bucket(&of.tenant, &of.bucket).is_err() {
+            let profile =
+                self.profile_for_bucket(self.vault().follow.as_ref().map_or("", |follow| &follow.profile))?.0;
+            self.install_tenant(tx, &of.tenant)?;
+            self.add_bucket(
+                tx,
+                &of.tenant,
+                wire::BucketRow { name: of.bucket.clone(), profile, ..Default::default() },
+            )?;
+        }
+        Ok(BucketId(self.bucket(&of.tenant, &of.bucket)?.id))
+    }
+
+    fn install_record(&mut self, tx: &mut Tx<'_>, of: &Collection, key: &Bytes, record: Bytes) -> Result<()> {
+        if !of.is_bucket()
+            && key.is_empty()
+            && decode::<wire::TenantRecord>(t::COPIES, record.clone())?.is_removed
+        {
+            return Ok(());
+        }
+        self.install_tenant(tx, &of.tenant)?;
+        if of.is_bucket() {
+            let (id, record) =
+                (self.install_bucket(tx, of)?, decode::<wire::BucketRecord>(t::COPIES, record)?);
+            // The points of two tenants may be of different times, between which a short name has passed to another bucket.
+            let has_short_name = record.has_short_name && self.short_name_holder(&of.bucket).is_none();
+            self.count(tx, id, |row| {
+                row.allows_public = record.allows_public;
+                row.has_short_name |= has_short_name;
+                row.set_versioning(if record.lock.is_some() {
+                    Versioning::Enabled
+                } else {
+                    record.versioning()
+                });
+                (row.created_ms, row.quota, row.is_quota_of_tenant) =
+                    (record.created_ms, record.quota, record.is_quota_of_tenant);
+                row.lock =
+                    record.lock.map(|lock| wire::BucketLock { retained_until_ms: 0, holds: 0, ..lock });
+            })?;
+            self.put_settings(tx, id, &record.settings.unwrap_or_default())?;
+        } else if key.is_empty() {
+            let wire::TenantRecord {
+                created_ms,
+                quota,
+                rate_limit,
+                limit,
+                alarm_percent,
+                keys: _,
+                sealing: _,
+                is_removed: _,
+            } = decode(t::COPIES, record)?;
+            let row = wire::TenantRow { created_ms, quota, rate_limit, ..self.tenant(&of.tenant)?.clone() };
+            tx.put(t::TENANTS, t::number_key(row.id), &row);
+            self.tenants.insert(row.name.clone(), row);
+            self.change_ledger(tx, &of.tenant, |ledger| {
+                (ledger.limit, ledger.alarm_percent) = (limit, alarm_percent)
+            });
+        } else if !self.vault().take_over.unwrap_or_default().without_access_keys {
+            let key: wire::AccessKey = decode(t::COPIES, record)?;
+            // The points of two tenants may be of different times, between which an id was used again.
+            if self.access_keys.get(&key.id).is_none_or(|other| other.created_ms < key.created_ms) {
+                tx.put(t::ACCESS_KEYS, t::access_key(&key.id), &key);
+                self.access_keys.insert(key.id.clone(), key);
+            }
+        }
+        Ok(())
+    }
+
+    /// The versions of a key come from the newest to the oldest.
+    fn install_version(
+        &mut self,
+        tx: &mut Tx<'_>,
+        of: &Collection,
+        key: &Bytes,
+        copy: &mut ObjectRow,
+        walk: &mut Walk,
+    ) -> Result<()> {
+        let (bucket, mut row) = (self.install_bucket(tx, of)?, from_copy(&to_copy(key, copy)));
+        let is_older = walk.newer_key == *key;
+        if is_older {
+            row.named |= find_version(&tx.view(), bucket, key, NULL_VERSION)?.is_some();
+            row.replaced_ms = if row.is_marker { 0 } else { walk.newer_ms };
+        }
+        // This cluster may have deleted the same version while it served, and a version is never both present and deleted.
+        let place = t::deleted_key(&of.tenant, &of.bucket, key, row.version);
+        match tx.row::<ObjectRow>(t::DELETED, &place)? {
+            Some(mut deleted) if has_same_content(&deleted, &row) => {
+                row.arrived_ms = deleted.arrived_ms;
+                self.take_deleted(tx, &of.tenant, place, &deleted);
+                Self::share(tx, &mut deleted, &mut row)?;
+                self.discard(tx, &deleted)?;
+            }
+            Some(_) => {
+                walk.versions_skipped += 1;
+                return Ok(());
+            }
+            None => {
+                Self::share(tx, copy, &mut row)?;
+                tx.put(t::COPIES, keys::copy(of, &name_of(key, copy)), copy);
+            }
+        }
+        let needed = match self.versioning(bucket) {
+            _ if row.lock() != wire::Lock::default() => Versioning::Enabled,
+            Versioning::Never if is_older || row.named || row.is_marker => Versioning::Suspended,
+            present => present,
+        };
+        if needed != self.versioning(bucket) {
+            self.count(tx, bucket, |row| row.set_versioning(needed))?;
+        }
+        (walk.newer_key, walk.newer_ms, walk.versions_done) =
+            (key.clone(), row.modified_ms, walk.versions_done + 1);
+        self.insert_version(tx, bucket, key, &row)
+    }
+}

@@ -1,0 +1,357 @@
+//! The commands that create, change and delete buckets, and their descriptions for clients.
+
+use proto::limits::{BUCKET_TAGS_MAX, CORS_BYTES_MAX};
+use proto::prost::Message;
+use proto::{BucketId, BucketName, ErrorCode, ProfileId, ProfileName, TenantId, wire};
+use wire::outcome::Outcome;
+
+use crate::MetaState;
+use crate::db::error::{Result, invalid, refuse};
+use crate::db::tables as t;
+use crate::db::tx::Tx;
+use crate::features::expiry;
+use crate::tenants::{public, quota};
+use crate::versions::{row_of, s3_metadata};
+
+/// Suffix of the names of profiles that serve only the small objects of another profile.
+pub(crate) const SMALL_SUFFIX: &str = ".small";
+
+impl MetaState {
+    pub(crate) fn create_bucket(&mut self, tx: &mut Tx<'_>, create: wire::CreateBucket) -> Result<Outcome> {
+        self.tenant(&create.tenant)?;
+        let name: BucketName = create.bucket.parse()?;
+        let profile = self.profile_for_bucket(&create.profile)?;
+        match self.bucket(&create.tenant, name.as_str()) {
+            Ok(known) if create.must_be_new || create.with_lock && known.lock.is_none() => {
+                let sentence = format!("bucket {name} exists already: take another name");
+                return Err(refuse(ErrorCode::AlreadyExists, sentence));
+            }
+            Ok(known) if known.profile == profile.0 => {}
+            Ok(known) => {
+                let sentence = format!(
+                    "bucket {name} exists with profile {}; only an operator can change that: take another name",
+                    self.profile_name(ProfileId(known.profile))
+                );
+                return Err(refuse(ErrorCode::AlreadyExists, sentence));
+            }
+            Err(_) => {
+                self.check_room_for_bucket(self.tenant(&create.tenant)?)?;
+                let row = wire::BucketRow {
+                    name: name.to_string(),
+                    profile: profile.0,
+                    lock: create.with_lock.then(wire::BucketLock::default),
+                    versioning: if create.with_lock { wire::Versioning::Enabled.into() } else { 0 },
+                    ..Default::default()
+                };
+                self.add_bucket(tx, &create.tenant, row)?;
+            }
+        }
+        let row = self.bucket(&create.tenant, name.as_str())?;
+        Ok(Outcome::CreateBucket(wire::CreateBucketReply { bucket: Some(self.describe_bucket(row)) }))
+    }
+
+    /// Stores a new bucket, with its id, its tenant and its time.
+    pub(crate) fn add_bucket(&mut self, tx: &mut Tx<'_>, tenant: &str, row: wire::BucketRow) -> Result<()> {
+        let (id, next) = next_id(self.totals.next_bucket, "buckets")?;
+        let row = wire::BucketRow {
+            id,
+            tenant: self.tenant(tenant)?.id,
+            created_ms: tx.now.as_millis(),
+            feed: self.new_feed(),
+            ..row
+        };
+        self.totals.next_bucket = next;
+        tx.put(t::BUCKETS, t::number_key(id), &row);
+        self.remember_bucket(row);
+        Ok(())
+    }
+
+    pub(crate) fn delete_bucket(&mut self, tx: &mut Tx<'_>, delete: wire::DeleteBucket) -> Result<Outcome> {
+        let row = self.bucket(&delete.tenant, &delete.bucket)?;
+        if row.objects > 0 {
+            let sentence = format!("bucket {} has {} objects: remove them first", row.name, row.objects);
+            return Err(refuse(ErrorCode::NotEmpty, sentence));
+        }
+        let id = row.id;
+        if row.older_versions > 0 {
+            let sentence = format!(
+                "bucket {} has {} older versions and markers: delete them first, each by its version",
+                row.name, row.older_versions
+            );
+            return Err(refuse(ErrorCode::NotEmpty, sentence));
+        }
+        if Self::has_uploads(tx, id)? {
+            let sentence =
+                format!("bucket {} has uploads that were not completed: abort them first", row.name);
+            return Err(refuse(ErrorCode::OpenUploads, sentence));
+        }
+        tx.delete(t::BUCKETS, t::number_key(id));
+        tx.delete(t::BUCKET_SETTINGS, t::number_key(id));
+        if let Some(row) = self.buckets.remove(&BucketId(id)) {
+            self.bucket_ids.remove(&(TenantId(row.tenant), row.name));
+        }
+        Ok(Outcome::Done(true))
+    }
+
+    pub(crate) fn set_bucket(&mut self, tx: &mut Tx<'_>, set: wire::SetBucket) -> Result<Outcome> {
+        let id = BucketId(self.bucket(&set.tenant, &set.bucket)?.id);
+        if set.encrypts == Some(false) && self.requires_encryption(&set.tenant) {
+            let sentence = format!("the operators require encryption for tenant {}: ask them", set.tenant);
+            return Err(refuse(ErrorCode::WrongBucketState, sentence));
+        }
+        let key = t::number_key(id.0);
+        let tags = set.tags.map(|tags| tags.tags);
+        tags.as_ref().map_or(Ok(()), |tags| s3_metadata::check_tags(tags, BUCKET_TAGS_MAX))?;
+        let rules = set.expiry.map(|expiry| expiry.rules);
+        rules.as_ref().map_or(Ok(()), |rules| expiry::check(rules))?;
+        let cors = set.cors.map(|cors| cors.rules);
+        if cors.iter().flatten().map(Message::encoded_len).sum::<usize>() > CORS_BYTES_MAX {
+            return Err(invalid(format!("the CORS rules have more than {CORS_BYTES_MAX} bytes")));
+        }
+        let before: wire::BucketSettings = tx.row(t::BUCKET_SETTINGS, &key)?.unwrap_or_default();
+        let bytes_before = before.encoded_len();
+        let sets_lists = tags.is_some() || rules.is_some() || cors.is_some() || set.policy.is_some();
+        let sets_policy = public::changed(None, set.policy.clone()).is_some();
+        let settings = wire::BucketSettings {
+            tags: tags.unwrap_or(before.tags),
+            expiry: rules.unwrap_or(before.expiry),
+            cors: cors.unwrap_or(before.cors),
+            encrypts: set.encrypts.unwrap_or(before.encrypts),
+            public_access: public::changed(before.public_access, set.public_access),
+            is_owner_enforced: set.is_owner_enforced.unwrap_or(before.is_owner_enforced),
+            policy: public::changed(before.policy, set.policy).filter(|_| set.allows_public != Some(false)),
+            website: public::changed(before.website, set.website),
+            echoes: public::changed_echoes(before.echoes, set.echoes),
+        };
+        public::check(&settings)?;
+        let allows_public = set.allows_public.unwrap_or(self.bucket(&set.tenant, &set.bucket)?.allows_public);
+        if sets_policy {
+            let name = set.bucket.clone();
+            let public_access = settings.public_access;
+            wire::Bucket { name, allows_public, public_access, ..Default::default() }.check_policy()?;
+        }
+        let takes_short_name =
+            set.allows_public == Some(true) && self.short_name_holder(&set.bucket).is_none();
+        if sets_lists {
+            self.check_settings_bytes(
+                self.bucket(&set.tenant, &set.bucket)?,
+                bytes_before,
+                settings.encoded_len(),
+            )?;
+        }
+        let versioning = set.versioning.map(wire::Versioning::try_from).transpose();
+        let versioning = versioning.map_err(|_| invalid("there is no such versioning"))?;
+        let by_tenant = self.has_ledgers() && tx.caller.as_ref().is_some_and(|caller| !caller.is_operator());
+        let row = row_of(&mut self.buckets, id)?;
+        if by_tenant && set.quota.is_some() && row.quota.is_some() && !row.is_quota_of_tenant {
+            let sentence = format!("only an operator can change the quota of bucket {}: ask one", row.name);
+            return Err(refuse(ErrorCode::Forbidden, sentence));
+        }
+        if versioning == Some(wire::Versioning::Never) && row.versioning() != wire::Versioning::Never {
+            return Err(invalid("a bucket that was versioned once can only be suspended"));
+        }
+        if row.lock.is_some() && versioning == Some(wire::Versioning::Suspended) {
+            return Err(refuse(
+                ErrorCode::WrongBucketState,
+                "the versioning of a bucket with object lock cannot be suspended",
+            ));
+        }
+        if let Some(versioning) = versioning {
+            row.set_versioning(versioning);
+        }
+        if let Some(quota) = set.quota {
+            quota::set(&mut row.quota, quota);
+            row.is_quota_of_tenant = by_tenant && row.quota.is_some();
+        }
+        row.allows_public = allows_public;
+        row.has_short_name |= takes_short_name;
+        tx.put(t::BUCKETS, key, row);
+        self.put_settings(tx, id, &settings)?;
+        Ok(Outcome::Done(true))
+    }
+
+    pub(crate) fn put_settings(
+        &mut self,
+        tx: &mut Tx<'_>,
+        bucket: BucketId,
+        settings: &wire::BucketSettings,
+    ) -> Result<()> {
+        if *settings == wire::BucketSettings::default() {
+            tx.delete(t::BUCKET_SETTINGS, t::number_key(bucket.0));
+        } else {
+            tx.put(t::BUCKET_SETTINGS, t::number_key(bucket.0), settings);
+        }
+        if self.has_bounds() {
+            self.count(tx, bucket, |row| row.settings_bytes = settings.encoded_len() as u64)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn set_tenant(&mut self, tx: &mut Tx<'_>, set: wire::SetTenant) -> Result<Outcome> {
+        let mut row = self.tenant(&set.tenant)?.clone();
+        if let Some(quota) = set.quota {
+            quota::set(&mut row.quota, quota);
+        }
+        if let Some(changes) = set.rate_limit {
+            row.rate_limit = changed_rate_limit(row.rate_limit.unwrap_or_default(), changes)?;
+        }
+        tx.put(t::TENANTS, t::number_key(row.id), &row);
+        self.tenants.insert(row.name.clone(), row);
+        Ok(Outcome::Done(true))
+    }
+
+    pub(crate) fn delete_tenant(&mut self, tx: &mut Tx<'_>, delete: wire::DeleteTenant) -> Result<Outcome> {
+        let row = self.tenant(&delete.tenant)?;
+        let buckets = self.buckets_of(TenantId(row.id)).count();
+        if buckets > 0 {
+            let sentence = format!("tenant {} has {buckets} buckets: remove them first", row.name);
+            return Err(refuse(ErrorCode::NotEmpty, sentence));
+        }
+        self.forget_tenant(tx, &delete.tenant)?;
+        Ok(Outcome::Done(true))
+    }
+
+    pub(crate) fn profile_for_bucket(&self, name: &str) -> Result<ProfileId> {
+        let name: ProfileName = name.parse()?;
+        if name.as_str().ends_with(SMALL_SUFFIX) {
+            let sentence =
+                format!("profile {name} only serves small objects: name the profile without {SMALL_SUFFIX}");
+            return Err(invalid(sentence));
+        }
+        let profile = self.map.profile_named(name.as_str());
+        let missing =
+            || refuse(ErrorCode::NoSuchProfile, format!("there is no profile {name}; create it first"));
+        Ok(profile.ok_or_else(missing)?.id())
+    }
+
+    /// The profile for a creation that names none: that of the existing bucket, or else the only one.
+    ///
+    /// # Errors
+    ///
+    /// `NoSuchProfile` when the cluster has no profile, or several.
+    pub fn default_profile(&self, tenant: &str, bucket: &str) -> Result<String, proto::Failure> {
+        if let Ok(known) = self.bucket(tenant, bucket) {
+            return Ok(self.profile_name(ProfileId(known.profile)));
+        }
+        let names = self.map.profiles().values().map(|profile| profile.name().as_str());
+        let sentence = match Vec::from_iter(names.filter(|name| !name.ends_with(SMALL_SUFFIX)))[..] {
+            [only] => return Ok(only.to_owned()),
+            [] => "the cluster has no profile yet: ask an operator to create one".to_owned(),
+            ref names => format!("the cluster has several profiles: name one of {}", names.join(", ")),
+        };
+        Err(proto::Failure::new(ErrorCode::NoSuchProfile, sentence))
+    }
+
+    /// Whether an operator has taken this profile from the bucket. The name of a removed profile is not known any more.
+    pub fn names_former_profile(&self, create: &wire::CreateBucket) -> bool {
+        let named = self.map.profile_named(&create.profile);
+        self.bucket(&create.tenant, &create.bucket).is_ok_and(|known| {
+            known.former_profile != 0 && named.is_none_or(|named| named.id().0 == known.former_profile)
+        })
+    }
+
+    fn profile_name(&self, profile: ProfileId) -> String {
+        let known = self.map.profiles().get(&profile);
+        known.map_or_else(|| profile.to_string(), |profile| profile.name().to_string())
+    }
+
+    /// A bucket as clients see it.
+    pub(super) fn describe_bucket(&self, row: &wire::BucketRow) -> wire::Bucket {
+        wire::Bucket {
+            id: row.id,
+            name: row.name.clone(),
+            profile: self.profile_name(ProfileId(row.profile)),
+            objects: row.objects,
+            bytes: row.bytes,
+            created_ms: row.created_ms,
+            versioning: row.versioning,
+            older_versions: row.older_versions,
+            older_bytes: row.older_bytes,
+            upload_bytes: row.upload_bytes,
+            lock: self.lock_settings(row),
+            quota: row.quota,
+            allows_public: row.allows_public,
+            has_short_name: row.has_short_name,
+            ..Default::default()
+        }
+    }
+
+    /// A bucket with all its settings.
+    pub(crate) fn describe_settings(
+        &self,
+        row: &wire::BucketRow,
+        settings: wire::BucketSettings,
+    ) -> wire::Bucket {
+        let wire::BucketSettings {
+            tags,
+            expiry,
+            mut cors,
+            encrypts,
+            public_access,
+            is_owner_enforced,
+            policy,
+            website,
+            echoes,
+        } = settings;
+        // Empty rules allow nothing, and below level 4 no limit counts them.
+        cors.retain(|rule| rule.encoded_len() > 0);
+        wire::Bucket {
+            tags,
+            expiry,
+            cors,
+            encrypts,
+            public_access,
+            is_owner_enforced,
+            policy,
+            website,
+            echoes,
+            ..self.describe_bucket(row)
+        }
+    }
+
+    /// A tenant as clients see it, with the sums over its buckets.
+    pub(crate) fn describe_tenant(&self, row: &wire::TenantRow) -> wire::Tenant {
+        let mut tenant = wire::Tenant {
+            id: row.id,
+            name: row.name.clone(),
+            created_ms: row.created_ms,
+            quota: row.quota,
+            rate_limit: row.rate_limit,
+            requires_encryption: self.requires_encryption(&row.name),
+            ..Default::default()
+        };
+        for bucket in self.buckets_of(TenantId(row.id)) {
+            tenant.buckets = tenant.buckets.saturating_add(1);
+            tenant.objects = tenant.objects.saturating_add(bucket.objects);
+            tenant.bytes = tenant.bytes.saturating_add(bucket.bytes);
+            tenant.older_versions = tenant.older_versions.saturating_add(bucket.older_versions);
+            tenant.older_bytes = tenant.older_bytes.saturating_add(bucket.older_bytes);
+            tenant.upload_bytes = tenant.upload_bytes.saturating_add(bucket.upload_bytes);
+        }
+        tenant
+    }
+}
+
+/// Applies the limits that a request changes.
+pub(crate) fn changed_rate_limit(
+    old: wire::RateLimit,
+    changes: wire::RateLimit,
+) -> Result<Option<wire::RateLimit>> {
+    if [changes.requests_per_s, changes.bytes_per_s].contains(&Some(0)) {
+        return Err(invalid(
+            "a rate limit of 0 would refuse everything: to stop a tenant, remove its access keys",
+        ));
+    }
+    let new = wire::RateLimit {
+        requests_per_s: quota::changed(old.requests_per_s, changes.requests_per_s),
+        bytes_per_s: quota::changed(old.bytes_per_s, changes.bytes_per_s),
+    };
+    Ok(Some(new).filter(|new| *new != wire::RateLimit::default()))
+}
+
+/// An id from a counter that begins at 1, and the counter after it.
+pub(crate) fn next_id(counter: u32, of: &str) -> Result<(u32, u32)> {
+    let id = counter.max(1);
+    let next = id.checked_add(1).ok_or_else(|| invalid(format!("the ids of {of} are used up")))?;
+    Ok((id, next))
+}

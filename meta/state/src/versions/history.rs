@@ -1,0 +1,216 @@
+//! The values that changes have replaced: the settings of buckets, and the tags, ACLs and locks of versions.
+//!
+//! The value at a time is in the first row after that time. Without such a row, it is the present value. Rows are in the purge
+//! queue of their tenant, so they last as long as deleted versions.
+
+use bytes::Bytes;
+use env::{KeyRange, KvRead, Order, StorageError};
+use proto::limits::HOUR_MS;
+use proto::prost::Message;
+use proto::{BucketId, wire};
+
+use crate::MetaState;
+use crate::db::error::{Result, corrupt};
+use crate::db::tables as t;
+use crate::db::tx::{Tx, decode};
+use crate::map::register::shortened;
+
+/// The audit log has the whole text of an event.
+const DETAIL_BYTES_MAX: usize = 512;
+/// Rows of activity on one page.
+const ACTIVITY_PAGE: usize = 512;
+/// Rows of buckets on one page. Each may have large settings.
+const EVENTS_PAGE: usize = 64;
+
+/// A bucket without its counters. Both parts are absent for a bucket that does not exist.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct BucketState {
+    pub(crate) row: Option<wire::BucketRow>,
+    pub(crate) settings: Option<wire::BucketSettings>,
+}
+
+pub(crate) fn event(tx: &Tx<'_>, actor: wire::Actor, act: &str, detail: &str) -> wire::Event {
+    let (act, detail) = (act.to_owned(), shortened(detail, DETAIL_BYTES_MAX));
+    wire::Event { time_ms: tx.now.as_millis(), actor: Some(actor), act, detail }
+}
+
+impl MetaState {
+    /// The first change of a subject after this time.
+    pub(crate) fn first_after(
+        &self,
+        tx: &Tx<'_>,
+        subject: &[u8],
+        time_ms: u64,
+    ) -> Result<Option<wire::HistoryRow>, StorageError> {
+        let now_ms = tx.now.as_millis();
+        let first = |time_ms| {
+            let range = KeyRange::prefix(subject).after(&t::history_key(subject, time_ms, u64::MAX));
+            tx.scan(t::HISTORY, &range, 1).map(|mut rows| rows.pop())
+        };
+        let mut found = first(time_ms)?;
+        if self.protection().returned.is_some() {
+            // Changes under clocks that were ahead sort last. The index at the end of a key tells the true order.
+            let (ahead, is_later) = (first(now_ms)?, self.corrected_ms(u64::MAX, tx.now) > time_ms);
+            let rows = found
+                .take_if(|row| Some(&*row) != ahead.as_ref())
+                .into_iter()
+                .chain(ahead.filter(|_| is_later));
+            found = rows.min_by_key(|(key, _)| key.last_chunk::<8>().copied());
+        }
+        found.map(|(_, value)| decode(t::HISTORY, value)).transpose()
+    }
+
+    pub(crate) fn bucket_state(&self, tx: &Tx<'_>, tenant: &str, bucket: &str) -> Result<BucketState> {
+        let Ok(row) = self.bucket(tenant, bucket) else { return Ok(BucketState::default()) };
+        let lock = row.lock.map(|lock| wire::BucketLock { retained_until_ms: 0, holds: 0, ..lock });
+        let wire::BucketRow { profile, versioning, quota, is_quota_of_tenant, allows_public, .. } = *row;
+        let name = row.name.clone();
+        Ok(BucketState {
+            row: Some(wire::BucketRow {
+                name,
+                profile,
+                versioning,
+                quota,
+                is_quota_of_tenant,
+                allows_public,
+                lock,
+                ..Default::default()
+            }),
+            settings: tx.row(t::BUCKET_SETTINGS, &t::number_key(row.id))?,
+        })
+    }
+
+    /// Stores the earlier state of a bucket, if the bucket differs from it now. Returns whether it does.
+    pub(crate) fn remember_bucket_state(
+        &mut self,
+        tx: &mut Tx<'_>,
+        tenant: &str,
+        bucket: &str,
+        before: BucketState,
+        event: &wire::Event,
+    ) -> Result<bool> {
+        if self.bucket_state(tx, tenant, bucket)? == before {
+            return Ok(false);
+        }
+        let BucketState { row, settings } = before;
+        let row =
+            wire::HistoryRow { event: Some(event.clone()), bucket: row, settings, ..Default::default() };
+        self.remember(tx, tenant, &t::bucket_history(tenant, bucket), &row).map(|()| true)
+    }
+
+    /// Stores a change that concerns no bucket.
+    pub(crate) fn remember_event(&mut self, tx: &mut Tx<'_>, tenant: &str, event: wire::Event) -> Result<()> {
+        self.remember(
+            tx,
+            tenant,
+            &t::bucket_history(tenant, ""),
+            &wire::HistoryRow { event: Some(event), ..Default::default() },
+        )
+    }
+
+    /// Stores the tags, the ACL and the lock of a version, if they differ in its new row.
+    pub(crate) fn remember_change(
+        &mut self,
+        tx: &mut Tx<'_>,
+        bucket: BucketId,
+        key: &[u8],
+        before: &wire::ObjectRow,
+        after: &wire::ObjectRow,
+    ) -> Result<()> {
+        let (old, new) = (before.s3.clone().unwrap_or_default(), after.s3.clone().unwrap_or_default());
+        if !self.has_ledgers() || (&old.tags, old.lock, old.is_public) == (&new.tags, new.lock, new.is_public)
+        {
+            return Ok(());
+        }
+        tx.tally.tags += u64::from(old.tags != new.tags);
+        tx.tally.acls += u64::from(old.is_public != new.is_public);
+        tx.tally.locks += u64::from(old.lock != new.lock);
+        self.remember_version(tx, bucket, key, before)
+    }
+
+    /// Stores the tags, the ACL and the lock of a version, and the time of its deletion if it is deleted.
+    pub(crate) fn remember_version(
+        &mut self,
+        tx: &mut Tx<'_>,
+        bucket: BucketId,
+        key: &[u8],
+        before: &wire::ObjectRow,
+    ) -> Result<()> {
+        let wire::S3Facts { tags, lock, is_public, .. } = before.s3.clone().unwrap_or_default();
+        let (tenant, name) =
+            self.names_of(bucket).ok_or_else(|| corrupt(format!("bucket {bucket} has no tenant")))?;
+        let (subject, tenant) = (t::version_history(tenant, name, key, before.version), tenant.to_owned());
+        self.remember(
+            tx,
+            &tenant,
+            &subject,
+            &wire::HistoryRow {
+                tags,
+                lock,
+                is_public,
+                deleted_ms: super::past::departure_ms(before),
+                ..Default::default()
+            },
+        )
+    }
+
+    fn remember(
+        &mut self,
+        tx: &mut Tx<'_>,
+        tenant: &str,
+        subject: &[u8],
+        row: &wire::HistoryRow,
+    ) -> Result<()> {
+        if let Some(event) = &row.event {
+            self.show_in_portal(tx, tenant, event)?;
+        }
+        let key = t::history_key(subject, tx.now.as_millis(), tx.version.0);
+        // If one command changes a subject twice, only the first value was ever visible.
+        if tx.get(t::HISTORY, &key)?.is_none() {
+            let value = Bytes::from(row.encode_to_vec());
+            self.enqueue_history(tx, tenant, &key, value.len());
+            tx.put_bytes(t::HISTORY, key, value);
+        }
+        Ok(())
+    }
+}
+
+/// A page of a tenant's activity, or of its events. The first byte of the position tells the table.
+///
+/// # Errors
+///
+/// `NoSuchTenant`, `UpgradeNeeded`; those of the store.
+pub fn list_history(
+    state: &MetaState,
+    kv: &dyn KvRead,
+    list: &wire::ListHistory,
+) -> Result<wire::ListHistoryReply> {
+    state.check_known(&list.tenant)?;
+    let mut reply =
+        wire::ListHistoryReply { status: state.ledger_status(&list.tenant), ..Default::default() };
+    let behind =
+        |range: KeyRange, after: &[u8]| if range.contains(after) { range.after(after) } else { range };
+    let position = |table: u8, key: &[u8]| Bytes::from([&[table], key].concat());
+    if let Some(after) = list.after.strip_prefix(b"e") {
+        let range = behind(KeyRange::prefix(&t::bucket_histories(&list.tenant)), after);
+        for (key, value) in kv.scan(t::HISTORY, &range, Order::Ascending, EVENTS_PAGE)? {
+            let row: wire::HistoryRow = decode(t::HISTORY, value)?;
+            reply.events.extend(row.event.filter(|event| event.time_ms >= list.since_ms));
+            reply.next = position(b'e', &key);
+        }
+        return Ok(reply);
+    }
+    let range = crate::guards::activity::rows_from(&list.tenant, list.since_ms / HOUR_MS);
+    reply.next = position(b'e', &[]);
+    for (key, value) in kv.scan(
+        t::ACTIVITY,
+        &behind(range, list.after.get(1..).unwrap_or_default()),
+        Order::Ascending,
+        ACTIVITY_PAGE,
+    )? {
+        let row: wire::Activity = decode(t::ACTIVITY, value)?;
+        reply.activity.extend(Some(row).filter(|row| row.last_ms >= list.since_ms));
+        reply.next = position(b'a', &key);
+    }
+    Ok(reply)
+}

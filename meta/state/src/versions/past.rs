@@ -1,0 +1,49 @@
+//! The one lookup of the versions that a key had at a time. Undeletes, restores and their plans all ask here.
+//!
+//! A version exists from its arrival until it leaves its bucket. The date that clients see may be earlier than the arrival, and
+//! the grace period may begin later than the departure. The history has the times during which a restored version was away.
+
+use env::StorageError;
+use proto::wire::{HistoryRow, ObjectRow};
+
+use crate::MetaState;
+use crate::db::tx::Tx;
+
+/// The state of a version at an earlier time.
+pub(crate) enum Past {
+    Absent,
+    Unchanged,
+    /// The version had the tags, the ACL and the lock of this row.
+    Changed(Box<HistoryRow>),
+}
+
+fn arrival_ms(row: &ObjectRow) -> u64 {
+    if row.arrived_ms == 0 { row.modified_ms } else { row.arrived_ms }
+}
+
+/// 0 for a version that is in its bucket.
+pub(crate) fn departure_ms(row: &ObjectRow) -> u64 {
+    if row.left_ms == 0 { row.deleted_ms } else { row.left_ms }
+}
+
+impl MetaState {
+    /// `subject` is the version's name in the history. It may be `None` if the version is known to have no history.
+    pub(crate) fn version_at(
+        &self,
+        tx: &Tx<'_>,
+        row: &ObjectRow,
+        subject: Option<&[u8]>,
+        time_ms: u64,
+    ) -> Result<Past, StorageError> {
+        let is_earlier = |dated_ms| self.corrected_ms(dated_ms, tx.now) <= time_ms;
+        let has_left = |left_ms| left_ms != 0 && is_earlier(left_ms);
+        if !is_earlier(arrival_ms(row)) || has_left(departure_ms(row)) {
+            return Ok(Past::Absent);
+        }
+        Ok(match subject.map_or(Ok(None), |subject| self.first_after(tx, subject, time_ms))? {
+            Some(earlier) if has_left(earlier.deleted_ms) => Past::Absent,
+            Some(earlier) => Past::Changed(Box::new(earlier)),
+            None => Past::Unchanged,
+        })
+    }
+}
