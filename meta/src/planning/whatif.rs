@@ -12,9 +12,9 @@ use placement::{
 };
 use proto::wire::can_stop::Daemons;
 use proto::{DiskId, DiskUuid, GroupId, InvalidInput, NodeId, wire};
-use state::features::can_stop::nodes_meant;
 use state::features::open_put::stays_open;
 use state::features::status::left_of;
+use state::map::maintenance::nodes_meant;
 use state::{Error, MetaState};
 
 use crate::options::Options;

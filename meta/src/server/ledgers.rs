@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use env::{Clock, DaemonEnv};
 use proto::{Failure, wire};
-use state::MetaState;
 use state::features::restore;
-use state::tenants::{self};
-use state::versions::history;
+use state::guards::activity;
+use state::{MetaState, tenants};
 
 use super::service::ServerState;
 use crate::planning::room::Room;
@@ -75,7 +74,7 @@ impl<E: DaemonEnv> ServerState<E> {
         &self,
         list: &wire::ListHistory,
     ) -> Result<wire::ListHistoryReply, Failure> {
-        let mut reply = self.search(|state, kv| history::list_history(state, kv, list)).await?;
+        let mut reply = self.search(|state, kv| activity::list_history(state, kv, list)).await?;
         reply.status.iter_mut().for_each(|status| self.add_room(status));
         Ok(reply)
     }

@@ -12,6 +12,7 @@ use proto::wire::command::Action;
 use proto::{ClusterId, DiskId, ErrorCode, Failure, InvalidInput, Level, MetaId, NodeId, Serial, wire};
 use state::MetaState;
 use state::features::can_stop;
+use state::map::maintenance;
 use tokio::sync::{OwnedRwLockReadGuard, oneshot};
 use tracing::info;
 
@@ -151,7 +152,7 @@ impl<E: DaemonEnv> ServerState<E> {
         self.call_nodes(term, |_, node| node.health == placement::Health::Up).await;
         let answered = self.read_at_low_priority(|state, kv| {
             let map = state.map();
-            let nodes = can_stop::nodes_meant(state, &daemons)?;
+            let nodes = maintenance::nodes_meant(state, &daemons)?;
             let mut reply =
                 wire::CanStopReply { nodes: nodes.iter().map(|node| node.0).collect(), ..Default::default() };
             let voters = self.voters(state);

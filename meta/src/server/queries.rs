@@ -16,8 +16,6 @@ use state::features::{get, list};
 use state::map::maps;
 use state::map::work::assign;
 use state::map::work::batching::Batching;
-use state::tenants::quota;
-use state::versions::older;
 use state::{Error, MetaState};
 
 use super::changes::Sender;
@@ -75,7 +73,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 .read_at_low_priority(|state, kv| list::list_objects(state, kv, list))
                 .map(Reply::ListObjects),
             Call::ListVersions(list) => self
-                .read_at_low_priority(|state, kv| older::list_versions(state, kv, list))
+                .read_at_low_priority(|state, kv| list::list_versions(state, kv, list))
                 .map(Reply::ListVersions),
             _ => return Err(Failure::new(ErrorCode::InvalidRequest, "this call does not read objects")),
         };
@@ -211,7 +209,10 @@ impl<E: DaemonEnv> ServerState<E> {
             self.space.room.lock().check_rows(&request.tenant)?;
         }
         if self.read_local(|state| state.is_limited(request)) {
-            let checked = self.raft.replica().read(|state, kv| quota::check_open(state, kv, request));
+            let checked = self
+                .raft
+                .replica()
+                .read(|state, kv| state::features::open_put::check_open(state, kv, request));
             checked.map_err(failed)?;
         }
         let term = self.raft.leadership().term;

@@ -7,9 +7,9 @@ use env::{Clock, DaemonEnv, KvRead, Monotonic};
 use placement::{ClusterMap, Node};
 use proto::limits::DAY_MS;
 use proto::{DiskId, Failure, Identity, NodeId, wire};
+use state::db::pages::fill_page;
 use state::features::open_put::unwritable_profiles;
 use state::features::status;
-use state::map::maps::fill_page;
 use state::{Error, MetaState};
 
 use super::service::{LeaderState, ServerState, failed};

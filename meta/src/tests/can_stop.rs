@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use placement::{Slot, SlotState};
 use proptest::prelude::*;
 use proto::{DiskId, Epoch, GroupId};
-use state::features::can_stop::nodes_meant;
+use state::map::maintenance::nodes_meant;
 use wire::can_stop::Daemons;
 
 use super::model::{RACKS, Run, steps};

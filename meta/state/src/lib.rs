@@ -44,39 +44,33 @@ pub(crate) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use env::{KvRead, StorageError, Table};
-use placement::{ClusterMap, Group};
-use proto::prost::Message;
-use proto::{
-    BucketId, BucketName, CommandId, DiskId, ErrorCode, Failure, GroupId, InvalidInput, Serial, TenantId,
-    TenantName, Timestamp, wire,
-};
+use env::{KvRead, StorageError};
+use placement::ClusterMap;
+use proto::{BucketId, CommandId, DiskId, Serial, TenantId, wire};
 
 use crate::db::cow::{CopyOnWrite, SharedMap};
-use crate::db::error::corrupt;
-use crate::db::tx::{Tx, decode, for_each_row, row};
-use crate::db::{parse, tables as t};
+use crate::db::tables as t;
+use crate::db::tx::{decode, for_each_row, row};
 use crate::map::group_bytes::GroupBytes;
-use crate::map::moves::leftovers;
 use crate::map::tasks::Tasks;
 use crate::map::work::index::WorkIndex;
 use crate::tenants::keys;
 
 pub use apply::refused;
 pub use apply::subject::Subject;
-pub use checks::Invariant;
 pub use db::cost::{Cost, Growth};
 pub use db::error::{Error, Result};
+pub use db::invariant::Invariant;
 pub use db::pending::{Overlay, Pending};
 pub use map::profiles::SUBSTITUTES_MAX;
 pub use map::work::report::REPORT_ITEMS_MAX;
 
 pub use db::error::catch_panic;
+pub use db::parse::shortened;
+pub use globals::bounds::command_bytes_max;
 pub use map::admin_state::damage_is_old;
 pub use map::disk_history::printable;
 pub use map::moves::{leftover_disks, to_placement_with_kept};
-pub use map::register::shortened;
-pub use tenants::bounds::command_bytes_max;
 
 /// The part of the state that is in memory. A clone costs next to nothing.
 #[derive(Clone, Debug, Default)]
@@ -93,7 +87,7 @@ pub struct MetaState {
     replaced_bytes: GroupBytes,
     access_keys: CopyOnWrite<BTreeMap<String, wire::AccessKey>>,
     protection: CopyOnWrite<wire::ProtectionRow>,
-    requests: CopyOnWrite<BTreeMap<CommandId, apply::approvals::Request>>,
+    requests: CopyOnWrite<BTreeMap<CommandId, guards::requests::Request>>,
     revoked: CopyOnWrite<BTreeSet<Serial>>,
     upkeep: CopyOnWrite<wire::Upkeep>,
     disk_histories: CopyOnWrite<BTreeMap<DiskId, wire::DiskHistory>>,
@@ -146,198 +140,4 @@ impl MetaState {
         state.oldest_upload = oldest(t::UPLOADS)?;
         Ok(state)
     }
-
-    fn load_map(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
-        let map = &mut self.map;
-        load_rows::<wire::Node, _>(kv, t::NODES, |node| {
-            map.put_node(node.try_into()?);
-            Ok(())
-        })?;
-        load_rows::<wire::Disk, _>(kv, t::DISKS, |disk| map.put_disk(disk.try_into()?))?;
-        load_rows::<wire::Profile, _>(kv, t::PROFILES, |profile| map.put_profile(profile.try_into()?))?;
-        let work = &mut self.work;
-        load_rows::<wire::Group, _>(kv, t::GROUPS, |group| {
-            let group = Group::try_from(group)?;
-            work.put_group(None, &group);
-            map.put_group(group)
-        })?;
-        self.map.set_version(self.totals.map_version);
-        self.map.forget_changes();
-        Ok(())
-    }
-
-    fn load_names(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
-        load_rows::<wire::TenantRow, _>(kv, t::TENANTS, |tenant| {
-            tenant.name.parse::<TenantName>()?;
-            self.tenants.insert(tenant.name.clone(), tenant);
-            Ok(())
-        })?;
-        load_rows::<wire::AccessKey, _>(kv, t::ACCESS_KEYS, |key| {
-            self.access_keys.insert(key.id.clone(), key);
-            Ok(())
-        })?;
-        load_rows::<wire::Ledger, _>(kv, t::LEDGERS, |ledger| {
-            self.ledgers.insert(ledger.tenant.clone(), ledger.into());
-            Ok(())
-        })?;
-        load_rows::<wire::BucketRow, _>(kv, t::BUCKETS, |bucket| {
-            bucket.name.parse::<BucketName>()?;
-            self.remember_bucket(bucket);
-            Ok(())
-        })?;
-        *self.usage = tenants::quota::sums(&self.buckets);
-        Ok(())
-    }
-
-    fn load_work(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
-        for_each_row(kv, t::INCOMPLETE, t::whole_table(), |key, value| {
-            let (group, extent) = t::extent_of(&key)?;
-            let known = self.map.groups().get(&group);
-            let known =
-                known.ok_or_else(|| corrupt(format!("extent {extent} is in unknown group {group}")))?;
-            self.work.missing(known, 0, t::mask_of(&value)?);
-            Ok(())
-        })?;
-        for_each_row(kv, t::GARBAGE, t::whole_table(), |key, value| {
-            let (group, _) = t::extent_of(&key)?;
-            self.work.garbage(&key, group, &[], &decode::<wire::GarbageRow>(t::GARBAGE, value)?.slots);
-            Ok(())
-        })
-    }
-
-    /// The cluster map.
-    pub fn map(&self) -> &ClusterMap {
-        &self.map
-    }
-
-    /// The names of all tenants.
-    pub fn tenant_names(&self) -> impl Iterator<Item = &str> {
-        self.tenants.keys().map(String::as_str)
-    }
-
-    /// Counters, cluster time and the cluster id.
-    pub fn totals(&self) -> &wire::Totals {
-        &self.totals
-    }
-
-    /// Cluster time: the latest time that a leader has claimed, within the limit of [`guards::time`]. It falls only when
-    /// wrong clocks are undone.
-    pub fn cluster_time(&self) -> Timestamp {
-        Timestamp::from_millis(self.totals.cluster_time_ms)
-    }
-
-    /// 16 bytes; empty before the cluster is bootstrapped.
-    pub fn cluster_id(&self) -> &[u8] {
-        &self.totals.cluster_id
-    }
-
-    /// Whether expired outcomes wait to be dropped. An outcome expires when no command with its id is accepted after `now`.
-    pub fn has_expired_commands(&self, now: Timestamp) -> bool {
-        self.oldest_command.is_some_and(|id| parse::is_over(id.made(), self.settled_time_at(now)))
-    }
-
-    /// The number of slots that are being rebuilt.
-    pub fn slots_rebuilding(&self) -> usize {
-        self.work.rebuilding()
-    }
-
-    /// The groups that are below their policy.
-    pub fn groups_below_policy(&self) -> &BTreeSet<GroupId> {
-        self.work.below_policy()
-    }
-
-    /// The work of each disk.
-    pub fn work(&self) -> &WorkIndex {
-        &self.work
-    }
-
-    /// Checks that the cluster is founded.
-    ///
-    /// # Errors
-    ///
-    /// `NotBootstrapped`.
-    pub fn require_bootstrapped(&self) -> Result<(), Failure> {
-        if self.totals.cluster_id.is_empty() {
-            let sentence = "the cluster is not founded yet: run `clusterctl meta bootstrap` once";
-            return Err(Failure::new(ErrorCode::NotBootstrapped, sentence));
-        }
-        Ok(())
-    }
-
-    /// The tenant with this name.
-    ///
-    /// # Errors
-    ///
-    /// When the name is invalid, or there is no such tenant.
-    pub fn tenant(&self, name: &str) -> Result<&wire::TenantRow, Failure> {
-        self.require_bootstrapped()?;
-        name.parse::<TenantName>()?;
-        self.tenants.get(name).ok_or_else(|| {
-            Failure::new(
-                ErrorCode::NoSuchTenant,
-                format!("there is no tenant {name}; an operator creates tenants"),
-            )
-        })
-    }
-
-    pub(crate) fn bucket(&self, tenant: &str, name: &str) -> Result<&wire::BucketRow, Failure> {
-        let id = TenantId(self.tenant(tenant)?.id);
-        name.parse::<BucketName>()?;
-        self.bucket_ids.get(&(id, name.to_owned())).and_then(|id| self.buckets.get(id)).ok_or_else(|| {
-            let sentence = format!("tenant {tenant} has no bucket {name}; create it first");
-            Failure::new(ErrorCode::NoSuchBucket, sentence)
-        })
-    }
-
-    /// The buckets of a tenant, by name. Those that a task is deleting are left out.
-    pub fn buckets_of(&self, tenant: TenantId) -> impl Iterator<Item = &wire::BucketRow> {
-        let from = (tenant, String::new());
-        let ids = self.bucket_ids.range(from..).take_while(move |((owner, _), _)| *owner == tenant);
-        ids.filter_map(|(_, id)| self.buckets.get(id))
-    }
-
-    fn remember_bucket(&mut self, bucket: wire::BucketRow) {
-        let id = BucketId(bucket.id);
-        if bucket.clearing.is_none() {
-            self.bucket_ids.insert((TenantId(bucket.tenant), bucket.name.clone()), id);
-        }
-        self.buckets.insert(id, bucket);
-    }
-
-    /// Puts a group into memory and its table.
-    ///
-    /// # Errors
-    ///
-    /// When the group breaks an invariant, which means that the caller did not check it.
-    fn put_group(&mut self, tx: &mut Tx<'_>, group: Group) -> Result<(), StorageError> {
-        let id = group.id;
-        let before = self.map.groups().get(&id).cloned();
-        if let Some(before) = &before {
-            checks::check_group(before, &group, || leftovers(tx, id))?;
-        }
-        let row = wire::Group::from(&group);
-        self.map.put_group(group).map_err(|error| Invariant::GroupSlots.broken(error))?;
-        if let Some(after) = self.map.groups().get(&id) {
-            self.work.put_group(before.as_ref(), after);
-        }
-        tx.put(t::GROUPS, t::number_key(id.0), &row);
-        Ok(())
-    }
-
-    /// Raises the map's version, once for a command that changed the map.
-    fn map_changed(&mut self) {
-        self.totals.map_version = self.totals.map_version.saturating_add(1);
-        self.map.set_version(self.totals.map_version);
-    }
-}
-
-fn load_rows<M, F>(kv: &dyn KvRead, table: Table, mut put: F) -> Result<(), StorageError>
-where
-    M: Message + Default,
-    F: FnMut(M) -> Result<(), InvalidInput>,
-{
-    for_each_row(kv, table, t::whole_table(), |_, value| {
-        put(decode(table, value)?)
-            .map_err(|error| corrupt(format!("a row of {table} is wrong")).because(error))
-    })
 }

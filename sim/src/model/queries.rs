@@ -5,11 +5,11 @@ use std::ops::Range;
 
 use env::{KeyRange, KvRead, Order};
 use meta::state::db::tables as t;
-use meta::state::features::get;
 use meta::state::features::undelete::find_deleted;
+use meta::state::features::{get, list, open_put};
 use meta::state::guards::purge::{NextPurge, plan_purge};
-use meta::state::tenants::{self, access_keys, quota};
-use meta::state::versions::{older, uploads};
+use meta::state::tenants::{self, access_keys};
+use meta::state::versions::uploads;
 use proto::Timestamp;
 use proto::prost::Message;
 use proto::wire::{self, BucketRow, Quantity};
@@ -91,8 +91,7 @@ impl Replica {
         let expected =
             state.find(row.id, key, *version).filter(|(_, it)| !it.is_marker && it.tenant_key.is_none());
         same("a get", found, expected.map(|(name, it)| (name.2, Version { lock: it.lock, ..it.content() })))?;
-        let listed =
-            older::list_versions(machine, rows, &message!(ListVersions { tenant, bucket }))?.versions;
+        let listed = list::list_versions(machine, rows, &message!(ListVersions { tenant, bucket }))?.versions;
         let listed = BTreeSet::from_iter(listed.iter().map(|it| (&it.key, it.version)));
         same(
             "listed versions",
@@ -113,7 +112,7 @@ impl Replica {
     fn check_usage(&self, row: &BucketRow, target: &Target, size: u64) -> Checked {
         let (Self { machine, rows, state, .. }, Target { tenant, bucket, key, .. }) = (self, target);
         let open = message!(OpenPut { tenant, bucket, key: key.clone(), bytes_hint: size });
-        let is_refused = machine.is_limited(&open) && quota::check_open(machine, rows, &open).is_err();
+        let is_refused = machine.is_limited(&open) && open_put::check_open(machine, rows, &open).is_err();
         same(
             "a put is refused early",
             is_refused,

@@ -1,11 +1,8 @@
 //! Changes that operators sign, and the two-person rule.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use proto::commands::Approval;
-use proto::time::Period;
-use proto::{CommandId, ErrorCode, Failure, Identity, InvalidInput, Serial, Timestamp, wire};
+use proto::{CommandId, ErrorCode, Failure, Identity, Serial, Timestamp, wire};
 use wire::ChangeRequest;
 use wire::change_request::Change;
 use wire::command::Action;
@@ -13,34 +10,15 @@ use wire::outcome::Outcome;
 
 use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
-use crate::db::tables as t;
+use crate::db::parse::next_id;
 use crate::db::tx::Tx;
 use crate::guards::audit::Act;
-use crate::tenants::buckets::next_id;
+use crate::guards::requests::Request;
 
 /// Most requests of one operator that wait for approval.
 const WAITING_MAX: usize = 32;
 /// Longest request.
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
-
-/// A change with its signatures.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Request {
-    pub(crate) change: Change,
-    pub(crate) signed: wire::SignedChange,
-}
-
-impl Request {
-    pub(crate) fn parse(signed: wire::SignedChange) -> Result<(CommandId, Self), InvalidInput> {
-        let (id, change) = ChangeRequest::parse(&signed.request)?;
-        Ok((id, Self { change, signed }))
-    }
-
-    /// Whether the request stays after it has lapsed, as proof for servers that catch up.
-    pub(crate) fn is_proof(&self) -> bool {
-        self.signed.is_done() && self.change.is_proof()
-    }
-}
 
 fn approval_needed(act: &str) -> Failure {
     let text =
@@ -49,35 +27,6 @@ fn approval_needed(act: &str) -> Failure {
 }
 
 impl MetaState {
-    /// The changes that wait for a second signature.
-    pub fn waiting_changes(&self) -> impl Iterator<Item = &wire::SignedChange> {
-        let open = self.requests.iter().filter(|(id, _)| self.cluster_time() <= ChangeRequest::lapses(**id));
-        open.map(|(_, request)| &request.signed).filter(|signed| !signed.is_done() && !signed.is_rejected)
-    }
-
-    /// Whether operators have approved each difference between two sets of voters.
-    pub fn approves_voters(&self, before: &BTreeSet<u64>, after: &BTreeSet<u64>) -> bool {
-        before.difference(after).all(|id| self.may_remove(*id))
-            && after.difference(before).all(|id| self.may_add(*id))
-    }
-
-    fn may_add(&self, id: u64) -> bool {
-        self.done().any(|change| matches!(change, Change::AddMember(add) if add.id == id))
-    }
-
-    fn may_remove(&self, id: u64) -> bool {
-        self.done().any(|change| matches!(change, Change::RemoveMember(remove) if remove.id == id))
-    }
-
-    fn done(&self) -> impl Iterator<Item = &Change> {
-        self.requests.values().filter(|request| request.signed.is_done()).map(|request| &request.change)
-    }
-
-    /// The orders to recode that operators have signed.
-    pub(crate) fn signed_recodes(&self) -> impl Iterator<Item = &wire::Recode> {
-        self.done().filter_map(|change| if let Change::Recode(order) = change { Some(order) } else { None })
-    }
-
     /// Refuses an action that needs two operators.
     pub(crate) fn check_approval(
         &self,
@@ -151,26 +100,6 @@ impl MetaState {
         }
     }
 
-    /// The different operators whose signatures count at `now`.
-    pub(crate) fn operators<'a>(
-        &self,
-        signatures: impl IntoIterator<Item = &'a wire::Signature>,
-        now: Timestamp,
-    ) -> BTreeSet<Identity> {
-        self.valid_signers(signatures, now).filter(|signer| matches!(signer, Identity::Operator(_))).collect()
-    }
-
-    /// The signers whose certificates are neither revoked, nor expired at `now`.
-    pub(crate) fn valid_signers<'a>(
-        &self,
-        signatures: impl IntoIterator<Item = &'a wire::Signature>,
-        now: Timestamp,
-    ) -> impl Iterator<Item = Identity> {
-        let valid =
-            signatures.into_iter().filter(move |signature| now.as_millis() <= signature.certificate_end_ms);
-        valid.filter_map(|signature| self.signer(signature))
-    }
-
     pub(crate) fn sign_change(&mut self, tx: &mut Tx<'_>, sign: wire::SignChange) -> Result<Outcome> {
         self.protected()?;
         let signature = sign.signature.unwrap_or_default();
@@ -222,22 +151,6 @@ impl MetaState {
         }
     }
 
-    /// Refuses a change that some servers may not know yet.
-    ///
-    /// # Errors
-    ///
-    /// `UpgradeNeeded`.
-    pub fn check_level_of(&self, change: &Change) -> Result<(), Failure> {
-        if self.level() >= change.level() {
-            return Ok(());
-        }
-        let sentence = format!(
-            "this change needs level {}: upgrade all daemons, then run `clusterctl upgrade finalize`",
-            change.level()
-        );
-        Err(Failure::new(ErrorCode::UpgradeNeeded, sentence))
-    }
-
     /// The known request with these bytes, or a new one.
     fn find_request(&self, request: Bytes, signer: &Identity) -> Result<(CommandId, Request)> {
         if request.len() > REQUEST_BYTES_MAX {
@@ -270,50 +183,6 @@ impl MetaState {
                 }
                 Ok((id, new))
             }
-        }
-    }
-
-    pub(crate) fn reject_change(
-        &mut self,
-        tx: &mut Tx<'_>,
-        wire::RejectChange { number }: wire::RejectChange,
-    ) -> Result<Outcome> {
-        let found = self
-            .requests
-            .iter()
-            .find(|(_, request)| request.signed.number == number && !request.signed.is_done());
-        let found = found.map(|(id, request)| (*id, request.clone()));
-        let (id, mut request) = found.ok_or_else(|| invalid(format!("request {number} is not pending")))?;
-        self.check_rejection(&request.change, tx.caller.as_ref())?;
-        request.signed.is_rejected = true;
-        self.put_request(tx, id, request);
-        Ok(Outcome::Done(true))
-    }
-
-    /// Rejects the pending requests that are outdated.
-    pub(crate) fn reject_requests(
-        &mut self,
-        tx: &mut Tx<'_>,
-        is_outdated: impl Fn(CommandId, &Change) -> bool,
-    ) {
-        for (id, request) in self.requests.iter_mut() {
-            if is_outdated(*id, &request.change) && !request.signed.is_done() {
-                request.signed.is_rejected = true;
-                tx.put(t::CHANGES, t::command_key(*id), &request.signed);
-            }
-        }
-    }
-
-    /// Stores a request, and drops those that have lapsed.
-    fn put_request(&mut self, tx: &mut Tx<'_>, id: CommandId, request: Request) {
-        tx.put(t::CHANGES, t::command_key(id), &request.signed);
-        self.requests.insert(id, request);
-        let now = self.settled_time();
-        for (id, _) in self
-            .requests
-            .extract_if(.., |id, request| ChangeRequest::lapses(*id) < now && !request.is_proof())
-        {
-            tx.delete(t::CHANGES, t::command_key(id));
         }
     }
 
@@ -354,18 +223,6 @@ impl MetaState {
             }
         }
         self.change_protection(tx, |row| row.safeguards = Some(safeguards));
-        Ok(())
-    }
-
-    fn release_time(&mut self, tx: &mut Tx<'_>, ms: u64) -> Result<()> {
-        let held_ms = self.protection.held_back_ms;
-        let left_ms = held_ms
-            .checked_sub(ms)
-            .ok_or_else(|| invalid(format!("only {} are held back", Period(held_ms))))?;
-        self.change_protection(tx, |row| {
-            (row.held_back_ms, row.has_several_witnesses) = (left_ms, row.voters.len() > 1);
-            row.undoable_ms = row.undoable_ms.min(left_ms);
-        });
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 //! [`proto::commands`] names the handler of each command.
 
 pub(crate) mod approvals;
+pub(crate) mod founding;
 pub(crate) mod repairs;
 pub mod restored;
 pub(crate) mod subject;
@@ -15,10 +16,10 @@ use wire::outcome::Outcome;
 
 use crate::db::cost::Cost;
 use crate::db::error::{Error, Result, invalid};
-use crate::db::parse::{TIME_MS_MAX, command_id, is_over};
+use crate::db::parse::{TIME_MS_MAX, command_id};
 use crate::db::pending::Pending;
 use crate::db::tables as t;
-use crate::db::tx::{Tx, row};
+use crate::db::tx::Tx;
 use crate::guards::audit::Act;
 use crate::{MetaState, checks};
 
@@ -150,16 +151,6 @@ impl MetaState {
         result
     }
 
-    /// Whether the state remembers that a command with this id was carried out.
-    ///
-    /// # Errors
-    ///
-    /// When `id` is not a command id; those of the store.
-    pub fn is_carried_out(&self, kv: &dyn KvRead, id: &[u8]) -> Result<bool> {
-        let found: Option<wire::CommandRow> = row(kv, t::COMMANDS, &t::command_key(command_id(id)?))?;
-        Ok(found.is_some())
-    }
-
     /// Applies an action that needs no second operator, and records it or its refusal in the audit log.
     fn audited(&mut self, tx: &mut Tx<'_>, action: Action) -> Result<Outcome> {
         let caller = tx.caller.clone();
@@ -207,27 +198,6 @@ impl MetaState {
     /// The command is only checked and recorded. An entry of Raft itself changes the membership.
     fn permit_membership_change<C>(&mut self, _: &mut Tx<'_>, _: C) -> Result<Outcome> {
         Ok(Outcome::Done(true))
-    }
-
-    /// Drops outcomes of commands that are no longer accepted, the oldest first.
-    fn drop_expired(&mut self, tx: &mut Tx<'_>, limit: usize) -> Result<(), StorageError> {
-        let settled = self.settled_time();
-        let Some(oldest) = self.oldest_command.filter(|oldest| is_over(oldest.made(), settled)) else {
-            return Ok(());
-        };
-        // The scan begins at the oldest row, not at the table's start, where removed rows may still slow it down.
-        let range = t::whole_table().from(&t::command_key(oldest));
-        let rows = tx.scan(t::COMMANDS, &range, limit.saturating_add(1))?;
-        self.oldest_command = None;
-        for (place, (key, _)) in rows.into_iter().enumerate() {
-            let id = t::command_of(&key)?;
-            if place >= limit || !is_over(id.made(), settled) {
-                self.oldest_command = Some(id);
-                break;
-            }
-            tx.delete(t::COMMANDS, key);
-        }
-        Ok(())
     }
 }
 

@@ -13,7 +13,7 @@ use crate::MetaState;
 use crate::db::pending::Pending;
 use crate::db::tx::Tx;
 
-/// Whether the bucket breaks [`LockedBucket`](crate::checks::Invariant::LockedBucket).
+/// Whether the bucket breaks [`LockedBucket`](crate::db::invariant::Invariant::LockedBucket).
 pub(crate) fn lacks_versioning(row: &wire::BucketRow) -> bool {
     row.lock.is_some() && row.versioning() != Versioning::Enabled
 }

@@ -9,7 +9,7 @@ use proto::{BucketId, TaskId, wire};
 use wire::command::Action;
 
 use crate::MetaState;
-use crate::map::register::shortened;
+use crate::db::parse::shortened;
 
 /// A command and the data that it concerns. Names that the command does not have are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

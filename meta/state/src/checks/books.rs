@@ -13,11 +13,12 @@ use env::StorageError;
 use proto::{BucketId, ExtentId, GroupId, wire};
 
 use crate::MetaState;
-use crate::checks::{Invariant, rows};
+use crate::checks::rows;
+use crate::db::invariant::Invariant;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::map::extents::extent_id;
 use crate::map::forwarding::old_of;
-use crate::versions::extent_id;
 
 /// The changes of a bucket's counters by its rows. They are negative when the bucket loses rows.
 #[derive(Debug, Default, PartialEq)]

@@ -7,12 +7,12 @@ use proto::{BucketId, DiskId, Level, wire};
 
 use crate::MetaState;
 use crate::apply::repairs::lacks_versioning;
-use crate::checks::Invariant;
 use crate::db::error::corrupt;
+use crate::db::invariant::Invariant;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::map::extents::bytes_of;
 use crate::map::wrong_map;
-use crate::versions::contents::bytes_of;
 
 /// Checks the size of an object, an older version or a marker.
 pub(super) fn check_object(tx: &Tx<'_>, key: &Bytes, row: &wire::ObjectRow) -> Result<(), StorageError> {

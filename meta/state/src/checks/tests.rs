@@ -10,6 +10,7 @@ use proto::{Epoch, GroupId};
 use wire::command::Action;
 
 use super::*;
+use crate::db::error::corrupt;
 use crate::db::pending::Pending;
 use crate::db::tables as t;
 use crate::db::tx::decode;

@@ -9,15 +9,14 @@ use proto::{BucketId, ExtentId, GroupId, Level, TenantId, wire};
 
 use crate::MetaState;
 use crate::apply::repairs::lacks_versioning;
-use crate::checks::Invariant;
 use crate::db::error::corrupt;
+use crate::db::invariant::Invariant;
 use crate::db::tables as t;
 use crate::db::tx::{decode, for_each_row, row};
+use crate::map::extents::{bytes_of, extent_id};
 use crate::map::swaps::{all_evidence, evidence_key, uses_key};
 use crate::tenants::charges;
-use crate::versions::contents::bytes_of;
 use crate::versions::deleted::{deleted_row_bytes, row_bytes};
-use crate::versions::extent_id;
 use crate::versions::uploads::PartCounts;
 
 /// Recomputes every counter, follows every reference both ways, and compares memory with the rows. Each discrepancy is a

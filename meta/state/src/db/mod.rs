@@ -4,6 +4,8 @@ pub(crate) mod cost;
 pub(crate) mod cow;
 pub(crate) mod error;
 pub(crate) mod gaps;
+pub(crate) mod invariant;
+pub mod pages;
 pub(crate) mod parse;
 pub mod pending;
 pub mod tables;

@@ -97,3 +97,19 @@ pub(crate) fn check_precondition(
         format!("expected {wanted} under the key, found {found}: read it again, then decide"),
     ))
 }
+
+/// The first `bytes_max` bytes of a text, without a part of a character at the end.
+pub fn shortened(text: &str, bytes_max: usize) -> String {
+    let mut end = text.len().min(bytes_max);
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    text.get(..end).unwrap_or_default().to_owned()
+}
+
+/// An id from a counter that begins at 1, and the counter after it.
+pub(crate) fn next_id(counter: u32, of: &str) -> Result<(u32, u32)> {
+    let id = counter.max(1);
+    let next = id.checked_add(1).ok_or_else(|| invalid(format!("the ids of {of} are used up")))?;
+    Ok((id, next))
+}

@@ -5,13 +5,13 @@ use std::cell::RefCell;
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, Row, StorageError, Table};
 use proto::prost::Message;
-use proto::{Timestamp, Version, wire};
+use proto::{InvalidInput, Timestamp, Version, wire};
 
-use crate::db::error::corrupt;
+use crate::db::error::{Result, corrupt};
 use crate::db::gaps::{Gaps, SkippingView};
 use crate::db::pending::Pending;
+use crate::db::tables as t;
 use crate::db::touched_rows::{self, TouchedRows};
-use crate::guards::watch::Tally;
 
 /// Rows that one scan reads where a whole range is walked.
 pub(crate) const CHUNK: usize = 1024;
@@ -236,4 +236,27 @@ pub(crate) fn for_each_row(
             return Ok(());
         }
     }
+}
+
+pub(crate) fn load_rows<M, F>(kv: &dyn KvRead, table: Table, mut put: F) -> Result<(), StorageError>
+where
+    M: Message + Default,
+    F: FnMut(M) -> Result<(), InvalidInput>,
+{
+    for_each_row(kv, table, t::whole_table(), |_, value| {
+        put(decode(table, value)?)
+            .map_err(|error| corrupt(format!("a row of {table} is wrong")).because(error))
+    })
+}
+
+/// The effects of one command on the objects of its tenant. Handlers add to it.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Tally {
+    pub(crate) put: wire::Quantity,
+    /// Versions that were replaced, deleted or expired.
+    pub(crate) lost: wire::Quantity,
+    pub(crate) settings: u64,
+    pub(crate) tags: u64,
+    pub(crate) acls: u64,
+    pub(crate) locks: u64,
 }

@@ -7,13 +7,12 @@
 use std::collections::BTreeSet;
 
 use env::{KvRead, StorageError};
-use placement::{Group, Legalize, Node, StopCheck, legalize};
-use proto::wire::can_stop::Daemons;
+use placement::{Group, Legalize, StopCheck, legalize};
 use proto::wire::{self, TaskState};
-use proto::{DiskId, ErrorCode, GroupId, NodeId, ProfileId};
+use proto::{DiskId, GroupId, NodeId, ProfileId};
 
 use crate::MetaState;
-use crate::db::error::{Result, refuse};
+use crate::db::error::Result;
 use crate::features::open_put::stays_open;
 use crate::features::status::missing_of;
 use crate::map::tasks;
@@ -28,36 +27,6 @@ pub struct ReportedDisks {
     pub serving: BTreeSet<DiskId>,
     /// Disks that are full.
     pub full: BTreeSet<DiskId>,
-}
-
-/// The storage nodes that the query is about. Empty when the query is about a metadata server.
-///
-/// # Errors
-///
-/// `StaleNode` when no node has this name.
-pub fn nodes_meant(state: &MetaState, daemons: &Daemons) -> Result<BTreeSet<NodeId>> {
-    let nodes = state.map().nodes();
-    let named = |name: &str| -> Result<BTreeSet<NodeId>> {
-        let (site, rack) = name.split_once('/').map_or((None, name), |(site, rack)| (Some(site), rack));
-        let stands =
-            |node: &&Node| node.rack.as_str() == rack && site.is_none_or(|site| node.site.as_str() == site);
-        let sites: BTreeSet<&str> = nodes.values().filter(stands).map(|node| node.site.as_str()).collect();
-        match sites.len() {
-            0 => Err(refuse(ErrorCode::StaleNode, format!("no storage node stands in rack {name}"))),
-            1 => Ok(nodes.values().filter(stands).map(|node| node.id).collect()),
-            _ => {
-                let sites = sites.into_iter().collect::<Vec<_>>().join(", ");
-                let sentence = format!("sites {sites} have a rack {rack} each: name it as SITE/RACK");
-                Err(refuse(ErrorCode::StaleNode, sentence))
-            }
-        }
-    };
-    match daemons {
-        Daemons::Meta(_) => Ok(BTreeSet::new()),
-        Daemons::Rack(name) => named(name),
-        Daemons::Node(node) if nodes.contains_key(&NodeId(*node)) => Ok(BTreeSet::from([NodeId(*node)])),
-        Daemons::Node(node) => Err(refuse(ErrorCode::StaleNode, format!("there is no storage node {node}"))),
-    }
 }
 
 /// The obstacles to stopping these storage nodes, a sentence each. Empty when the nodes may stop.

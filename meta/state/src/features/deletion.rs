@@ -12,17 +12,13 @@ use wire::{TaskKind, TaskState};
 
 use crate::MetaState;
 use crate::db::error::Result;
+use crate::db::pages::CHUNK_MAX;
+use crate::db::parse::next_id;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
-use crate::features::list::CHUNK_MAX;
+use crate::globals::bounds::{EXTENTS_PER_COMMAND, work_of};
 use crate::map::tasks::Ending;
-use crate::tenants::bounds::work_of;
-use crate::tenants::buckets::next_id;
-use crate::versions::delete::EXTENTS_PER_COMMAND;
-use crate::versions::row_of;
-
-/// Uploads that one command aborts. Each may have thousands of parts.
-const UPLOADS_PER_COMMAND: usize = 16;
+use crate::tenants::row_of;
 
 /// The numbers of rows that a command has deleted.
 #[derive(Default)]
@@ -156,21 +152,6 @@ impl MetaState {
             *to = key;
         }
         Ok(())
-    }
-
-    pub(crate) fn clear_uploads(&mut self, tx: &mut Tx<'_>, bucket: BucketId) -> Result<usize> {
-        let rows = tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket.0), UPLOADS_PER_COMMAND)?;
-        for (key, _) in &rows {
-            if self.is_spent(tx) {
-                break;
-            }
-            let (_, id) = t::open_upload_of(key)?;
-            let row: Option<wire::UploadRow> = tx.row(t::UPLOADS, &t::command_key(id))?;
-            if self.drop_upload(tx, id, &row.unwrap_or_default())? {
-                tx.delete(t::OPEN_UPLOADS, key.clone());
-            }
-        }
-        Ok(rows.len())
     }
 }
 

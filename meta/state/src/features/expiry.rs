@@ -3,16 +3,12 @@
 //! The leader searches for expired versions and uploads ([`Search`]) and names them in commands. `apply` checks each of them
 //! against the rules once more, by retention time, so no leader can delete anything that the rules keep.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Monotonic, Order, StorageError};
-use proto::limits::{
-    EXPIRY_RULE_ID_BYTES_MAX, EXPIRY_RULES_MAX, EXTENT_BYTES_MAX, KEY_BYTES_MAX, NULL_VERSION,
-    OLDER_KEPT_MAX, TAGS_MAX,
-};
-use proto::{BucketId, CommandId, InvalidInput, Timestamp, wire};
+use proto::limits::{EXTENT_BYTES_MAX, NULL_VERSION};
+use proto::{BucketId, CommandId, Timestamp, wire};
 use wire::ExpiryRule;
 use wire::outcome::Outcome;
 
@@ -21,10 +17,8 @@ use crate::db::error::Result;
 use crate::db::parse::command_id;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, row};
-use crate::tenants::bounds::{ROW_BYTES_PER_EXTENT, work_of};
-use crate::versions::delete::EXTENTS_PER_COMMAND;
+use crate::globals::bounds::{EXTENTS_PER_COMMAND, ROW_BYTES_PER_EXTENT, work_of};
 use crate::versions::older::Versions;
-use crate::versions::s3_metadata;
 
 /// Rows that one step of the leader's search reads.
 const ROWS: usize = 2_048;
@@ -38,38 +32,6 @@ const UPLOADS_PER_COMMAND: usize = 16;
 const REST: u32 = 20;
 /// The most time that counts for each step of a search. A leader that stalls during a search does not rest longer for it.
 const STEP_MAX: Duration = Duration::from_secs(1);
-
-/// Checks that the rules are valid.
-pub(crate) fn check(rules: &[ExpiryRule]) -> Result<(), InvalidInput> {
-    let wrong = |text: String| Err(InvalidInput::new(text));
-    if rules.len() > EXPIRY_RULES_MAX {
-        return wrong(format!("{} expiry rules; at most {EXPIRY_RULES_MAX} are allowed", rules.len()));
-    }
-    let mut ids = BTreeSet::new();
-    for rule in rules {
-        let id = &rule.id;
-        if id.len() > EXPIRY_RULE_ID_BYTES_MAX || rule.prefix.len() > KEY_BYTES_MAX {
-            return wrong(format!(
-                "an expiry rule has an id of {} and a prefix of {} bytes; at most {EXPIRY_RULE_ID_BYTES_MAX} and \
-                 {KEY_BYTES_MAX} are allowed",
-                id.len(),
-                rule.prefix.len()
-            ));
-        }
-        if !ids.insert(id) {
-            return wrong(format!("two expiry rules have the id {id:?}: give each its own"));
-        }
-        s3_metadata::check_tags(&rule.tags, TAGS_MAX)?;
-        if rule.older_kept > OLDER_KEPT_MAX {
-            return wrong(format!("expiry rule {id:?} keeps more than {OLDER_KEPT_MAX} older versions"));
-        }
-        let times = [rule.after_ms, rule.from_ms, rule.older_after_ms, rule.uploads_after_ms];
-        if times == [0; 4] && !rule.markers {
-            return wrong(format!("expiry rule {id:?} deletes nothing: say what expires, and when"));
-        }
-    }
-    Ok(())
-}
 
 /// The place of a version among the versions of its key.
 #[derive(Clone, Copy, Debug)]

@@ -9,6 +9,7 @@ use proto::{BucketId, ErrorCode, ExtentId, GroupId, ObjectKey, wire};
 
 use crate::MetaState;
 use crate::db::error::{Result, corrupt, invalid, refuse};
+use crate::db::pages::page_limit;
 use crate::db::tables as t;
 use crate::db::tx::decode;
 use crate::map::moves::to_placement_with_kept;
@@ -16,7 +17,7 @@ use crate::map::wrong_map;
 use crate::sites::rows::find_row;
 use crate::versions::contents::extents_from;
 use crate::versions::older::{find_version, newest_older};
-use crate::versions::{describe, no_such_object, page_limit};
+use crate::versions::{describe, no_such_object};
 
 /// Extents of one page: 48 bytes each.
 const EXTENTS_PAGE_MAX: usize = 16 * WORK_PAGE_MAX;

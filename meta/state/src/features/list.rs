@@ -4,24 +4,21 @@
 //! it. So the cost of a page depends on its entries, not on the size of the bucket.
 
 use bytes::Bytes;
-use env::kv::successor_of_prefix;
-use env::{KeyRange, KvRead, Order, Row, StorageError, Table};
-use proto::limits::{HEADER_BYTES_MAX, KEY_BYTES_MAX, LIST_PAGE_MAX};
+use env::{KeyRange, KvRead, StorageError};
+use proto::limits::{KEY_BYTES_MAX, LIST_PAGE_MAX};
 use proto::prost::Message;
 use proto::{BucketId, wire};
 
 use crate::MetaState;
 use crate::db::error::{Result, invalid};
+use crate::db::pages::{Cursor, PAGE_BYTES, page_limit};
 use crate::db::tables as t;
 use crate::db::tx::decode;
-use crate::versions::{describe, page_limit};
+use crate::versions::describe;
+use crate::versions::older::{Versions, newest_older};
 
 /// Rows that one scan reads when the next row may be folded away.
 pub(crate) const FOLDING_CHUNK: usize = 32;
-/// The most rows that a cursor reads at once, since the row of an object with many parts has hundreds of kilobytes.
-pub(crate) const CHUNK_MAX: usize = 128;
-/// A page ends when its entries have this many bytes. Only user metadata with hundreds of names makes them so large.
-pub(crate) const PAGE_BYTES: usize = HEADER_BYTES_MAX - (128 << 10);
 
 /// One page of the keys that begin with a prefix, in byte order.
 ///
@@ -121,43 +118,67 @@ impl Fold {
     }
 }
 
-/// Reads the rows of a range a chunk at a time, and can skip rows.
-pub(crate) struct Cursor<'a> {
-    pub(crate) kv: &'a dyn KvRead,
-    pub(crate) table: Table,
-    /// The part of the range that has not been read.
-    pub(crate) range: KeyRange,
-    pub(crate) rows: std::vec::IntoIter<Row>,
+/// A page of all versions and markers.
+///
+/// # Errors
+///
+/// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; those of the store.
+pub fn list_versions(
+    state: &MetaState,
+    kv: &dyn KvRead,
+    list: &wire::ListVersions,
+) -> Result<wire::ListVersionsReply> {
+    state.check_serving()?;
+    let bucket = BucketId(state.bucket(&list.tenant, &list.bucket)?.id);
+    if [&list.prefix, &list.delimiter, &list.after_key].iter().any(|bytes| bytes.len() > KEY_BYTES_MAX) {
+        return Err(invalid(format!("a prefix, delimiter or key has more than {KEY_BYTES_MAX} bytes")));
+    }
+    let fold = Fold { prefix: list.prefix.clone(), delimiter: list.delimiter.clone() };
+    let limit = page_limit(list.limit, LIST_PAGE_MAX);
+    let chunk = if list.delimiter.is_empty() { limit.saturating_add(1) } else { FOLDING_CHUNK };
+    let mut rows = Versions::new(kv, bucket, &list.prefix, chunk);
+    if let Some(folded) = fold.of(&list.after_key) {
+        rows.skip(&folded);
+    } else if !list.after_key.is_empty() {
+        rows.go_behind_page(&list.after_key, list.after_version)?;
+    }
+    let mut reply = wire::ListVersionsReply::default();
+    let mut last = (Bytes::new(), 0);
+    // The key of the last version in the reply. Further versions of this key are not the latest.
+    let mut listed_key = Bytes::new();
+    let mut bytes = 0;
+    while let Some((key, is_latest)) = rows.peek()? {
+        if reply.versions.len().saturating_add(reply.prefixes.len()) >= limit || bytes >= PAGE_BYTES {
+            (reply.next_key, reply.next_version) = last;
+            break;
+        }
+        if let Some(folded) = fold.of(&key) {
+            rows.skip(&folded);
+            bytes += folded.len();
+            reply.prefixes.push(folded.clone());
+            last = (folded, 0);
+            continue;
+        }
+        let Some(row) = rows.next(is_latest)? else { break };
+        let mut object = briefly(describe(&key, &row));
+        object.is_latest = is_latest || listed_key != key && !has_latest(kv, bucket, &key, &row)?;
+        bytes += object.encoded_len();
+        reply.versions.push(object);
+        last = (key.clone(), row.version);
+        listed_key = key;
+    }
+    Ok(reply)
 }
 
-impl Cursor<'_> {
-    pub(crate) fn next(&mut self, chunk: usize) -> Result<Option<Row>, StorageError> {
-        self.peek(chunk)?;
-        Ok(self.rows.next())
+/// Whether the key has a newer version than this older one.
+fn has_latest(
+    kv: &dyn KvRead,
+    bucket: BucketId,
+    key: &[u8],
+    row: &wire::ObjectRow,
+) -> Result<bool, StorageError> {
+    if kv.get(t::OBJECTS, &t::object_key(bucket, key))?.is_some() {
+        return Ok(true);
     }
-
-    /// The row that [`next`](Self::next) will return.
-    pub(crate) fn peek(&mut self, chunk: usize) -> Result<Option<&Row>, StorageError> {
-        if self.rows.as_slice().is_empty() && self.range.contains(&self.range.start) {
-            let chunk = chunk.min(CHUNK_MAX);
-            let rows = self.kv.scan(self.table, &self.range, Order::Ascending, chunk)?;
-            match rows.last().filter(|_| rows.len() == chunk) {
-                Some((last, _)) => self.range = std::mem::take(&mut self.range).after(last),
-                // The rest has no rows. Each further scan would cross its tombstones again.
-                None => self.range.end = Some(Vec::new()),
-            }
-            self.rows = rows.into_iter();
-        }
-        Ok(self.rows.as_slice().first())
-    }
-
-    /// Continues behind all keys that begin with `prefix`.
-    pub(crate) fn skip(&mut self, prefix: &[u8]) {
-        while self.rows.as_slice().first().is_some_and(|(key, _)| key.starts_with(prefix)) {
-            self.rows.next();
-        }
-        if let Some(beyond) = successor_of_prefix(prefix) {
-            self.range = std::mem::take(&mut self.range).from(&beyond);
-        }
-    }
+    Ok(newest_older(kv, bucket, key)?.is_some_and(|newest| newest.version != row.version))
 }

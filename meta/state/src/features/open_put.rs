@@ -2,13 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use env::KvRead;
 use placement::{Avoid, Group, Health, Profile, Slot, StopCheck, pick_for_write, to_placement};
 use proto::limits::{GRANT_MS, INLINE_BYTES_MAX, OBJECT_BYTES_MAX};
-use proto::{DiskId, ErrorCode, GroupId, Level, ProfileId, Timestamp, wire};
+use proto::{BucketId, DiskId, ErrorCode, GroupId, Level, ProfileId, Timestamp, wire};
 
 use crate::MetaState;
 use crate::db::error::{Error, Result, invalid, refuse};
+use crate::db::parse::command_id;
+use crate::db::tables as t;
+use crate::db::tx::row;
 use crate::map::wrong_map;
+use crate::tenants::quota::Usage;
 
 /// Groups of each kind in an answer: one for the write, and others in case that it fails.
 const CHOICES: usize = 4;
@@ -261,4 +266,28 @@ fn good_enough<'a>(state: &'a MetaState, profile: &Profile, spread: u64) -> Vec<
     }
     best.sort_by_key(|(avoided, below_policy, group)| (*avoided, *below_policy, group.id));
     best.into_iter().take(CHOICES).map(|(_, _, group)| group).collect()
+}
+
+/// Refuses a put for which the quotas have no room now. Clients of earlier releases do not name the key of the put, so only their
+/// commits are checked.
+///
+/// # Errors
+///
+/// `QuotaExceeded`, `NoSuchBucket`, `InvalidRequest`; those of the store.
+pub fn check_open(state: &MetaState, kv: &dyn KvRead, open: &wire::OpenPut) -> Result<()> {
+    if open.key.is_empty() {
+        return Ok(());
+    }
+    let bucket = BucketId(state.bucket(&open.tenant, &open.bucket)?.id);
+    let bytes = open.bytes_hint.max(1);
+    if let Some(part) = &open.part {
+        let key = t::part_key(command_id(&part.upload)?, part.number);
+        let before =
+            || Ok(Usage::part(row::<wire::PartRow>(kv, t::PARTS, &key)?.map_or(0, |part| part.size)));
+        return state.check_quota(bucket, Usage::part(bytes), before);
+    }
+    let latest = || row(kv, t::OBJECTS, &t::object_key(bucket, &open.key));
+    state.check_quota(bucket, Usage::object(bytes), || {
+        state.replaced(kv, bucket, &open.key, latest()?.as_ref())
+    })
 }

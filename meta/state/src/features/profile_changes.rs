@@ -1,7 +1,5 @@
 //! A cluster grows up: a profile gets a larger failure domain, a bucket gets another profile, and an unused profile goes.
 
-use std::collections::BTreeSet;
-
 use placement::{FailureDomain, Group, Profile, SlotState, check_hardware};
 use proto::limits::FORMER_PROFILE_MS;
 use proto::{BucketId, ByteSize, ErrorCode, ProfileId, Timestamp, wire};
@@ -14,42 +12,9 @@ use crate::db::tx::Tx;
 use crate::features::recode::Source;
 use crate::map::profiles::no_place;
 use crate::map::tasks::describe;
-
-/// The profiles with which a bucket or a vault takes new bytes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct WriteProfiles {
-    pub(crate) current: ProfileId,
-    /// The profile with which running puts may go on.
-    pub(crate) former: Option<ProfileId>,
-}
-
-impl WriteProfiles {
-    pub(crate) fn both(self) -> impl Iterator<Item = ProfileId> {
-        std::iter::once(self.current).chain(self.former)
-    }
-}
+use crate::tenants::buckets::WriteProfiles;
 
 impl MetaState {
-    pub(crate) fn profiles_of(&self, bucket: &wire::BucketRow) -> WriteProfiles {
-        let is_valid = |id: &ProfileId| {
-            self.totals.cluster_time_ms < bucket.former_profile_until_ms
-                && self.map.profiles().contains_key(id)
-        };
-        WriteProfiles {
-            current: ProfileId(bucket.profile),
-            former: Some(ProfileId(bucket.former_profile)).filter(is_valid),
-        }
-    }
-
-    /// The profiles of all buckets, and that of the copies in a vault.
-    pub fn used_profiles(&self) -> BTreeSet<ProfileId> {
-        self.buckets
-            .values()
-            .map(|bucket| ProfileId(bucket.profile))
-            .chain(self.profile_of_copies())
-            .collect()
-    }
-
     /// The profiles that the command changes, as they are afterwards.
     ///
     /// # Errors
@@ -150,12 +115,6 @@ impl MetaState {
         }
         self.map_changed();
         Ok(Outcome::Done(true))
-    }
-
-    /// A profile, and the one of its small objects.
-    pub fn with_companion(&self, id: ProfileId) -> impl Iterator<Item = &Profile> {
-        let main = self.map.profiles().get(&id);
-        main.into_iter().chain(main.and_then(|main| self.map.profiles().get(&main.small()?.profile)))
     }
 
     /// Who may still write with a profile, and what to do about it.

@@ -13,10 +13,10 @@ use wire::outcome::Outcome;
 
 use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
+use crate::db::pages::Cursor;
 use crate::db::pending::Pending;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, row};
-use crate::features::list::Cursor;
 use crate::tenants::bounds::Sharing;
 use crate::versions::ObjectEntry;
 use crate::versions::past::{Past, departure_ms};

@@ -4,12 +4,11 @@
 //! [`MetaState::allows`] first.
 
 use proto::{ErrorCode, Failure, Level, wire};
+use wire::change_request::Change;
 use wire::command::Action;
-use wire::outcome::Outcome;
 
 use crate::MetaState;
 use crate::db::error::Result;
-use crate::db::tx::Tx;
 
 impl MetaState {
     /// The level that the cluster has reached.
@@ -36,13 +35,24 @@ impl MetaState {
         Err(Failure::new(ErrorCode::UpgradeNeeded, sentence))
     }
 
-    pub(crate) fn raise_level(&mut self, tx: &mut Tx<'_>, raise: wire::RaiseLevel) -> Result<Outcome> {
-        let level = Level::from_wire(raise.level).max(self.level());
-        if level >= Level::SOUND_RESTORES {
-            self.repair_buckets(tx)?;
+    /// Whether the cluster keeps ledgers.
+    pub fn has_ledgers(&self) -> bool {
+        self.level() >= Level::RECOVERY
+    }
+
+    /// Refuses a change that some servers may not know yet.
+    ///
+    /// # Errors
+    ///
+    /// `UpgradeNeeded`.
+    pub fn check_level_of(&self, change: &Change) -> Result<(), Failure> {
+        if self.level() >= change.level() {
+            return Ok(());
         }
-        // The first level is stored as 0, since a state from before levels has no such field.
-        self.totals.level = if level == Level::FIRST { 0 } else { level.number() };
-        Ok(Outcome::Done(true))
+        let sentence = format!(
+            "this change needs level {}: upgrade all daemons, then run `clusterctl upgrade finalize`",
+            change.level()
+        );
+        Err(Failure::new(ErrorCode::UpgradeNeeded, sentence))
     }
 }

@@ -1,6 +1,5 @@
 //! The row with backups, growth, the last restore, maintenance and the limits of nodes.
 
-use proto::limits::DAY_MS;
 use proto::{Timestamp, wire};
 use wire::outcome::Outcome;
 
@@ -8,9 +7,6 @@ use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
-
-/// Samples of the usage that are kept: those of a month.
-const SAMPLES_MAX: usize = 31;
 
 impl MetaState {
     /// Backups, growth, the last restore and maintenance.
@@ -53,21 +49,6 @@ impl MetaState {
             });
         });
         Ok(Outcome::Done(true))
-    }
-
-    /// Adds a sample of the usage, if the last one is a day old.
-    pub(crate) fn sample_usage(&mut self, tx: &mut Tx<'_>) {
-        let time_ms = tx.now.as_millis();
-        if self.upkeep.usage.last().is_some_and(|last| time_ms < last.time_ms.saturating_add(DAY_MS)) {
-            return;
-        }
-        let groups = self.map.groups().values();
-        let bytes = groups.map(|group| self.slot_bytes(group.id).saturating_mul(group.slots.len() as u64));
-        let sample = wire::UsageSample { time_ms, bytes: bytes.fold(0, u64::saturating_add) };
-        self.change_upkeep(tx, |row| {
-            row.usage.push(sample);
-            row.usage.drain(..row.usage.len().saturating_sub(SAMPLES_MAX));
-        });
     }
 
     pub(crate) fn change_upkeep(&mut self, tx: &mut Tx<'_>, change: impl FnOnce(&mut wire::Upkeep)) {

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError};
 use proto::limits::{DAY_MS, HOUR_MS};
 use proto::wire;
 
 use crate::MetaState;
+use crate::db::error::Result;
 use crate::db::tables as t;
-use crate::db::tx::{Tx, decode, for_each_row};
-use crate::guards::watch::Tally;
+use crate::db::tx::{Tally, Tx, decode, for_each_row};
 
 /// Rows are kept this long, or for the grace period if that is longer.
 const KEPT_MS: u64 = 31 * DAY_MS;
@@ -17,6 +18,11 @@ const KEPT_MS: u64 = 31 * DAY_MS;
 const DROPPED_PER_ROW: usize = 4;
 /// A shorter pause does not end a run of changes.
 const PAUSE_MS: u64 = 10 * 60_000;
+
+/// Rows of activity on one page.
+const ACTIVITY_PAGE: usize = 512;
+/// Rows of buckets on one page. Each may have large settings.
+const EVENTS_PAGE: usize = 64;
 
 /// The rows of a tenant from this hour on.
 pub(crate) fn rows_from(tenant: &str, hour: u64) -> KeyRange {
@@ -121,4 +127,44 @@ pub(super) fn dismiss_causes(tx: &mut Tx<'_>, tenant: &str, hour: u64) -> Result
         tx.put(t::ACTIVITY, key, &wire::Activity { first_loss_ms: 0, ..decode(t::ACTIVITY, value)? });
     }
     Ok(())
+}
+
+/// A page of a tenant's activity, or of its events. The first byte of the position tells the table.
+///
+/// # Errors
+///
+/// `NoSuchTenant`, `UpgradeNeeded`; those of the store.
+pub fn list_history(
+    state: &MetaState,
+    kv: &dyn KvRead,
+    list: &wire::ListHistory,
+) -> Result<wire::ListHistoryReply> {
+    state.check_known(&list.tenant)?;
+    let mut reply =
+        wire::ListHistoryReply { status: state.ledger_status(&list.tenant), ..Default::default() };
+    let behind =
+        |range: KeyRange, after: &[u8]| if range.contains(after) { range.after(after) } else { range };
+    let position = |table: u8, key: &[u8]| Bytes::from([&[table], key].concat());
+    if let Some(after) = list.after.strip_prefix(b"e") {
+        let range = behind(KeyRange::prefix(&t::bucket_histories(&list.tenant)), after);
+        for (key, value) in kv.scan(t::HISTORY, &range, Order::Ascending, EVENTS_PAGE)? {
+            let row: wire::HistoryRow = decode(t::HISTORY, value)?;
+            reply.events.extend(row.event.filter(|event| event.time_ms >= list.since_ms));
+            reply.next = position(b'e', &key);
+        }
+        return Ok(reply);
+    }
+    let range = crate::guards::activity::rows_from(&list.tenant, list.since_ms / HOUR_MS);
+    reply.next = position(b'e', &[]);
+    for (key, value) in kv.scan(
+        t::ACTIVITY,
+        &behind(range, list.after.get(1..).unwrap_or_default()),
+        Order::Ascending,
+        ACTIVITY_PAGE,
+    )? {
+        let row: wire::Activity = decode(t::ACTIVITY, value)?;
+        reply.activity.extend(Some(row).filter(|row| row.last_ms >= list.since_ms));
+        reply.next = position(b'a', &key);
+    }
+    Ok(reply)
 }

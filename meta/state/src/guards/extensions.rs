@@ -19,12 +19,6 @@ use crate::db::tx::{Tx, decode};
 /// The counts that one tick records.
 const COUNTS_PER_TICK: usize = 256;
 
-/// The new end of the retention, if the lock has only become longer.
-pub(crate) fn extended_until_ms(before: wire::Lock, after: wire::Lock) -> Option<u64> {
-    let (old, new) = before.retention.zip(after.retention)?;
-    (before.hold == after.hold && old.mode == new.mode && old.until_ms < new.until_ms).then_some(new.until_ms)
-}
-
 impl MetaState {
     /// Whether a tick that is proposed at `wall` has counts to record.
     pub fn has_extensions_to_record(&self, wall: Timestamp) -> bool {

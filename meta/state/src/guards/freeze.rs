@@ -1,6 +1,6 @@
 //! Refuses the changes of a tenant that is frozen or lacks room, and of an access key that is suspended.
 
-use proto::{ByteSize, ErrorCode, Failure, Timestamp, wire};
+use proto::{Failure, wire};
 use wire::change_request::Change;
 use wire::outcome::Outcome;
 
@@ -35,42 +35,6 @@ impl MetaState {
                 self.check_writable(tenant, false)
             }
         }
-    }
-
-    /// Refuses a write of a tenant that is frozen, or that lacks room for its deleted versions.
-    ///
-    /// # Errors
-    ///
-    /// `Locked`, `QuotaExceeded`.
-    pub fn check_writable(&self, tenant: &str, lacks_room: bool) -> Result<(), Failure> {
-        let Some(ledger) = self.ledger(tenant) else { return Ok(()) };
-        if let Some(wire::Frozen { since_ms, reason }) = &ledger.frozen {
-            let sentence = format!(
-                "tenant {tenant} is frozen since {}, by {reason}: it can be read, but not changed, until an operator thaws it",
-                Timestamp::from_millis(*since_ms)
-            );
-            return Err(Failure::new(ErrorCode::Locked, sentence));
-        }
-        if lacks_room {
-            let sentence = format!(
-                "the cluster has no room for more deleted data of tenant {tenant}: {} in {} deleted or replaced versions are \
-                 in their grace period; wait until the oldest are purged, or ask an operator to purge them",
-                ByteSize(ledger.deleted_bytes),
-                ledger.deleted_versions
-            );
-            return Err(Failure::new(ErrorCode::QuotaExceeded, sentence));
-        }
-        Ok(())
-    }
-
-    /// Whether nothing of the tenant may expire or be purged: it is frozen or being restored, or the metadata was restored.
-    pub fn is_held(&self, tenant: &str) -> bool {
-        self.is_frozen(tenant) || self.is_salvaging() || self.restore_of(tenant).is_some()
-    }
-
-    /// Whether the tenant can be read, but not changed.
-    pub fn is_frozen(&self, tenant: &str) -> bool {
-        self.ledger(tenant).is_some_and(|ledger| ledger.frozen.is_some())
     }
 
     pub(crate) fn freeze(&mut self, tx: &mut Tx<'_>, freeze: wire::Freeze) -> Result<Outcome> {

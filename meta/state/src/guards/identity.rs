@@ -11,14 +11,13 @@
 //! passes to the present tenant.
 
 use env::StorageError;
-use proto::{Level, TenantName, Timestamp, wire};
+use proto::{ErrorCode, Level, TenantId, Timestamp, wire};
 use wire::outcome::Outcome;
 
 use crate::MetaState;
-use crate::db::error::Result;
+use crate::db::error::{Result, refuse};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
-use crate::tenants::buckets::next_id;
 
 impl MetaState {
     pub(crate) fn create_tenant(&mut self, tx: &mut Tx<'_>, create: wire::CreateTenant) -> Result<Outcome> {
@@ -29,20 +28,6 @@ impl MetaState {
         }
         let tenant = Some(self.describe_tenant(self.tenant(name)?));
         Ok(Outcome::CreateTenant(wire::CreateTenantReply { tenant }))
-    }
-
-    /// Adds the row of a tenant. Returns false if it exists already.
-    pub(crate) fn add_tenant(&mut self, tx: &mut Tx<'_>, name: &str) -> Result<bool> {
-        let name = name.parse::<TenantName>()?.to_string();
-        if self.tenants.contains_key(&name) {
-            return Ok(false);
-        }
-        let (id, next) = next_id(self.totals.next_tenant, "tenants")?;
-        self.totals.next_tenant = next;
-        let row = wire::TenantRow { id, name, created_ms: tx.now.as_millis(), ..Default::default() };
-        tx.put(t::TENANTS, t::number_key(id), &row);
-        self.tenants.insert(row.name.clone(), row);
-        Ok(true)
     }
 
     /// The one way in which a tenant is removed. Its buckets are gone, or a task empties them.
@@ -71,5 +56,16 @@ impl MetaState {
     /// Whether this row of a later state has the tombstone of a tenant that still exists here.
     pub fn lacks_removal(&self, later: &wire::TenantKeys) -> bool {
         self.tenants.contains_key(&later.tenant) && later.removed_ms > self.keys_of(&later.tenant).removed_ms
+    }
+
+    pub(crate) fn delete_tenant(&mut self, tx: &mut Tx<'_>, delete: wire::DeleteTenant) -> Result<Outcome> {
+        let row = self.tenant(&delete.tenant)?;
+        let buckets = self.buckets_of(TenantId(row.id)).count();
+        if buckets > 0 {
+            let sentence = format!("tenant {} has {buckets} buckets: remove them first", row.name);
+            return Err(refuse(ErrorCode::NotEmpty, sentence));
+        }
+        self.forget_tenant(tx, &delete.tenant)?;
+        Ok(Outcome::Done(true))
     }
 }

@@ -13,27 +13,7 @@ use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::tx::Tx;
 use crate::guards::audit::Act;
-
-/// The hours whose losses count.
-const HOURS: u64 = 24;
-
-/// The first hour that counts at `now`.
-fn first_hour(now: Timestamp) -> u64 {
-    (now.as_millis() / HOUR_MS + 1).saturating_sub(HOURS)
-}
-
-fn counts(hour: &wire::LossHour, now: Timestamp) -> bool {
-    (first_hour(now)..first_hour(now) + HOURS).contains(&hour.hour)
-}
-
-/// The losses that count at `now`.
-pub(crate) fn sum(hours: &[wire::LossHour], now: Timestamp) -> wire::Quantity {
-    let mut sum = wire::Quantity::default();
-    for hour in hours.iter().filter(|hour| counts(hour, now)) {
-        sum.add(wire::Quantity { versions: hour.versions, bytes: hour.bytes });
-    }
-    sum
-}
+use crate::tenants::ledger::{counts, first_hour, sum};
 
 fn add(hours: &mut Vec<wire::LossHour>, now: Timestamp, lost: wire::Quantity, stored: wire::Quantity) {
     let hour = now.as_millis() / HOUR_MS;

@@ -24,21 +24,21 @@ mod freeze;
 pub(crate) mod identity;
 pub(crate) mod losses;
 pub mod purge;
+pub(crate) mod requests;
 pub(crate) mod revocations;
 pub mod time;
 pub mod watch;
 
 use env::{KvRead, StorageError};
 use proto::limits::DAY_MS;
-use proto::{ErrorCode, Failure, Identity, Serial, wire};
+use proto::{Identity, Serial, wire};
 use wire::outcome::Outcome;
 
-use crate::apply::approvals;
+use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::pending::Pending;
 use crate::db::tables as t;
-use crate::db::tx::{Tx, for_each_row, row};
-use crate::{MetaState, load_rows};
+use crate::db::tx::{Tx, for_each_row, load_rows, row};
 
 /// The longest retention, until operators set another one.
 const LONGEST_RETENTION_MS: u64 = 400 * DAY_MS;
@@ -47,7 +47,7 @@ impl MetaState {
     pub(crate) fn load_protection(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
         *self.protection = row(kv, t::PROTECTION, &t::totals_key())?.unwrap_or_default();
         load_rows(kv, t::CHANGES, |signed| {
-            let (id, request) = approvals::Request::parse(signed)?;
+            let (id, request) = requests::Request::parse(signed)?;
             self.requests.insert(id, request);
             Ok(())
         })?;
@@ -57,32 +57,9 @@ impl MetaState {
         })
     }
 
-    /// Whether protection has begun. The leader begins it as soon as the cluster has reached its level.
-    pub fn is_protected(&self) -> bool {
-        self.protection.safeguards.is_some()
-    }
-
-    /// The settings of protection. All are off or zero before it has begun.
-    pub fn safeguards(&self) -> wire::Safeguards {
-        self.protection.safeguards.unwrap_or_default()
-    }
-
-    /// The row of protection.
-    pub fn protection(&self) -> &wire::ProtectionRow {
-        &self.protection
-    }
-
     /// The revoked certificates.
     pub fn revoked(&self) -> impl ExactSizeIterator<Item = &Serial> {
         self.revoked.iter()
-    }
-
-    /// The data with which nodes check grants.
-    pub fn grant_rules(&self) -> Option<wire::GrantRules> {
-        Some(wire::GrantRules {
-            is_required: self.protection.safeguards?.needs_grants,
-            key: self.protection.grant_key.clone(),
-        })
     }
 
     /// The state of protection, for operators.
@@ -149,21 +126,6 @@ impl MetaState {
         });
         tx.put(t::TOTALS, t::totals_key(), &self.totals);
         self.settle_charges(&mut tx)
-    }
-
-    pub(crate) fn change_protection(
-        &mut self,
-        tx: &mut Tx<'_>,
-        change: impl FnOnce(&mut wire::ProtectionRow),
-    ) {
-        change(&mut self.protection);
-        tx.put(t::PROTECTION, t::totals_key(), &*self.protection);
-    }
-
-    pub(crate) fn protected(&self) -> Result<(), Failure> {
-        let early =
-            || Failure::new(ErrorCode::Unavailable, "the leader has not begun protection yet: try again");
-        self.is_protected().then_some(()).ok_or_else(early)
     }
 
     /// The signer, unless its certificate is revoked.

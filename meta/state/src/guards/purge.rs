@@ -17,8 +17,7 @@ use crate::MetaState;
 use crate::db::error::{Result, corrupt, invalid, refuse};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, row};
-use crate::tenants::bounds::ROW_BYTES_PER_EXTENT;
-use crate::versions::delete::EXTENTS_PER_COMMAND;
+use crate::globals::bounds::{EXTENTS_PER_COMMAND, ROW_BYTES_PER_EXTENT};
 use crate::versions::deleted::row_bytes;
 
 /// The rows of a queue that one scan reads. An early purge takes them from one tenant at a time.

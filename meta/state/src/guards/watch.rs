@@ -13,26 +13,14 @@
 //! Every change of a tenant passes [`MetaState::watched`], which asks the freeze before the handler, and counts afterwards.
 
 use proto::commands::AuditContext;
-use proto::{BucketId, Level, TaskId, TenantId, wire};
+use proto::{BucketId, TaskId, wire};
 use wire::command::Action;
 use wire::outcome::Outcome;
 
 use crate::MetaState;
 use crate::db::error::Result;
-use crate::db::tx::Tx;
+use crate::db::tx::{Tally, Tx};
 use crate::versions::history;
-
-/// The effects of one command on the objects of its tenant. Handlers add to it.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Tally {
-    pub(crate) put: wire::Quantity,
-    /// Versions that were replaced, deleted or expired.
-    pub(crate) lost: wire::Quantity,
-    pub(super) settings: u64,
-    pub(crate) tags: u64,
-    pub(crate) acls: u64,
-    pub(crate) locks: u64,
-}
 
 /// The way in which a command changes a tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,11 +94,6 @@ fn requested_effect(action: &Action) -> Option<(&str, Effect<'_>)> {
 }
 
 impl MetaState {
-    /// Whether the cluster keeps ledgers.
-    pub fn has_ledgers(&self) -> bool {
-        self.level() >= Level::RECOVERY
-    }
-
     /// Calls the handler of an action. A change of a tenant is checked before, and recorded afterwards.
     pub(crate) fn watched(
         &mut self,
@@ -206,11 +189,6 @@ impl MetaState {
             }
             _ => caller(tx),
         }
-    }
-
-    pub(crate) fn bucket_names(&self, tenant: &str) -> impl Iterator<Item = &str> {
-        let id = self.tenants.get(tenant).map(|row| TenantId(row.id));
-        id.into_iter().flat_map(|id| self.buckets_of(id)).map(|row| row.name.as_str())
     }
 }
 

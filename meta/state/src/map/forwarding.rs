@@ -13,9 +13,8 @@ use crate::db::error::Result;
 use crate::db::parse::is_over;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, row};
+use crate::map::extents::{bytes_of, extent_id};
 use crate::map::swaps::end_use;
-use crate::versions::contents::bytes_of;
-use crate::versions::extent_id;
 
 /// The key of an extent in `extents` and in `recoded`.
 ///

@@ -8,12 +8,16 @@ use std::collections::BTreeMap;
 
 use env::{KvRead, StorageError};
 use placement::Group;
+use proto::limits::DAY_MS;
 use proto::{GroupId, wire};
 
 use crate::MetaState;
 use crate::db::cow::SharedMap;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, for_each_row};
+
+/// Samples of the usage that are kept: those of a month.
+const SAMPLES_MAX: usize = 31;
 
 /// Bytes by group. Groups without bytes are left out.
 pub(crate) type GroupBytes = SharedMap<GroupId, u64>;
@@ -57,6 +61,21 @@ impl MetaState {
             tx.put_bytes(t::GROUP_BYTES, t::number_key(group.0), t::bytes_value(*bytes));
         }
         self.totals.group_bytes_kept = true;
+    }
+
+    /// Adds a sample of the usage, if the last one is a day old.
+    pub(crate) fn sample_usage(&mut self, tx: &mut Tx<'_>) {
+        let time_ms = tx.now.as_millis();
+        if self.upkeep.usage.last().is_some_and(|last| time_ms < last.time_ms.saturating_add(DAY_MS)) {
+            return;
+        }
+        let groups = self.map.groups().values();
+        let bytes = groups.map(|group| self.slot_bytes(group.id).saturating_mul(group.slots.len() as u64));
+        let sample = wire::UsageSample { time_ms, bytes: bytes.fold(0, u64::saturating_add) };
+        self.change_upkeep(tx, |row| {
+            row.usage.push(sample);
+            row.usage.drain(..row.usage.len().saturating_sub(SAMPLES_MAX));
+        });
     }
 }
 

@@ -4,16 +4,16 @@
 
 use std::collections::BTreeSet;
 
+use placement::Node;
 use proto::limits::MAINTENANCE_MS_MAX;
 use proto::time::Period;
 use proto::wire::can_stop::Daemons;
-use proto::{NodeId, wire};
+use proto::{ErrorCode, NodeId, wire};
 use wire::outcome::Outcome;
 
 use crate::MetaState;
-use crate::db::error::{Result, invalid};
+use crate::db::error::{Result, invalid, refuse};
 use crate::db::tx::Tx;
-use crate::features::can_stop::nodes_meant;
 
 /// The longest reason, in bytes.
 const REASON_BYTES_MAX: usize = 200;
@@ -84,5 +84,35 @@ impl MetaState {
             None | Some(Daemons::Meta(_)) => Err(invalid("a maintenance is of a storage node or of a rack")),
             Some(daemons) => nodes_meant(self, daemons),
         }
+    }
+}
+
+/// The storage nodes that the query is about. Empty when the query is about a metadata server.
+///
+/// # Errors
+///
+/// `StaleNode` when no node has this name.
+pub fn nodes_meant(state: &MetaState, daemons: &Daemons) -> Result<BTreeSet<NodeId>> {
+    let nodes = state.map().nodes();
+    let named = |name: &str| -> Result<BTreeSet<NodeId>> {
+        let (site, rack) = name.split_once('/').map_or((None, name), |(site, rack)| (Some(site), rack));
+        let stands =
+            |node: &&Node| node.rack.as_str() == rack && site.is_none_or(|site| node.site.as_str() == site);
+        let sites: BTreeSet<&str> = nodes.values().filter(stands).map(|node| node.site.as_str()).collect();
+        match sites.len() {
+            0 => Err(refuse(ErrorCode::StaleNode, format!("no storage node stands in rack {name}"))),
+            1 => Ok(nodes.values().filter(stands).map(|node| node.id).collect()),
+            _ => {
+                let sites = sites.into_iter().collect::<Vec<_>>().join(", ");
+                let sentence = format!("sites {sites} have a rack {rack} each: name it as SITE/RACK");
+                Err(refuse(ErrorCode::StaleNode, sentence))
+            }
+        }
+    };
+    match daemons {
+        Daemons::Meta(_) => Ok(BTreeSet::new()),
+        Daemons::Rack(name) => named(name),
+        Daemons::Node(node) if nodes.contains_key(&NodeId(*node)) => Ok(BTreeSet::from([NodeId(*node)])),
+        Daemons::Node(node) => Err(refuse(ErrorCode::StaleNode, format!("there is no storage node {node}"))),
     }
 }

@@ -5,28 +5,15 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use placement::{Difference, Group, to_placement};
 use proto::limits::HEADER_BYTES_MAX;
-use proto::prost::Message;
 use proto::{DiskId, GroupId, NodeId, wire};
 
 use crate::MetaState;
 use crate::db::error::Result;
+use crate::db::pages::fill_page;
 use crate::map::{known_node, wrong_map};
 
 /// A page ends with the row that takes it to this many bytes.
 pub const PAGE_BYTES: usize = HEADER_BYTES_MAX / 4;
-
-/// The rows that fit into `room` bytes, at least one if there is any room, and whether rows are left.
-pub fn fill_page<M: Message>(rows: impl IntoIterator<Item = M>, room: &mut usize) -> (Vec<M>, bool) {
-    let mut page = Vec::new();
-    for row in rows {
-        if *room == 0 {
-            return (page, true);
-        }
-        *room = room.saturating_sub(row.encoded_len());
-        page.push(row);
-    }
-    (page, false)
-}
 
 /// The cluster map, or a page of it with about `page_bytes`.
 pub fn get_map(state: &MetaState, get: &wire::GetMap, page_bytes: usize) -> wire::GetMapReply {

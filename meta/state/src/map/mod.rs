@@ -2,9 +2,11 @@
 
 pub(crate) mod admin_state;
 pub(crate) mod disk_history;
+pub(crate) mod extents;
 pub mod forwarding;
 pub(crate) mod group_bytes;
-pub(crate) mod maintenance;
+pub(crate) mod groups;
+pub mod maintenance;
 pub mod maps;
 pub(crate) mod moves;
 pub(crate) mod profiles;
@@ -14,11 +16,17 @@ pub mod tasks;
 pub(crate) mod topology;
 pub mod work;
 
-use env::StorageError;
-use proto::{ErrorCode, NodeId};
+use std::collections::BTreeSet;
+
+use env::{KvRead, StorageError};
+use placement::{ClusterMap, Group};
+use proto::{ErrorCode, GroupId, NodeId, wire};
 
 use crate::MetaState;
 use crate::db::error::{Result, corrupt, refuse};
+use crate::db::tables as t;
+use crate::db::tx::{decode, for_each_row, load_rows};
+use crate::map::work::index::WorkIndex;
 
 pub(crate) fn known_node(state: &MetaState, node: NodeId) -> Result<()> {
     state.require_bootstrapped()?;
@@ -30,4 +38,67 @@ pub(crate) fn known_node(state: &MetaState, node: NodeId) -> Result<()> {
 
 pub(crate) fn wrong_map(error: proto::InvalidInput) -> StorageError {
     corrupt("the map contradicts itself").because(error)
+}
+
+impl MetaState {
+    pub(crate) fn load_map(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
+        let map = &mut self.map;
+        load_rows::<wire::Node, _>(kv, t::NODES, |node| {
+            map.put_node(node.try_into()?);
+            Ok(())
+        })?;
+        load_rows::<wire::Disk, _>(kv, t::DISKS, |disk| map.put_disk(disk.try_into()?))?;
+        load_rows::<wire::Profile, _>(kv, t::PROFILES, |profile| map.put_profile(profile.try_into()?))?;
+        let work = &mut self.work;
+        load_rows::<wire::Group, _>(kv, t::GROUPS, |group| {
+            let group = Group::try_from(group)?;
+            work.put_group(None, &group);
+            map.put_group(group)
+        })?;
+        self.map.set_version(self.totals.map_version);
+        self.map.forget_changes();
+        Ok(())
+    }
+
+    pub(crate) fn load_work(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
+        for_each_row(kv, t::INCOMPLETE, t::whole_table(), |key, value| {
+            let (group, extent) = t::extent_of(&key)?;
+            let known = self.map.groups().get(&group);
+            let known =
+                known.ok_or_else(|| corrupt(format!("extent {extent} is in unknown group {group}")))?;
+            self.work.missing(known, 0, t::mask_of(&value)?);
+            Ok(())
+        })?;
+        for_each_row(kv, t::GARBAGE, t::whole_table(), |key, value| {
+            let (group, _) = t::extent_of(&key)?;
+            self.work.garbage(&key, group, &[], &decode::<wire::GarbageRow>(t::GARBAGE, value)?.slots);
+            Ok(())
+        })
+    }
+
+    /// The cluster map.
+    pub fn map(&self) -> &ClusterMap {
+        &self.map
+    }
+
+    /// The number of slots that are being rebuilt.
+    pub fn slots_rebuilding(&self) -> usize {
+        self.work.rebuilding()
+    }
+
+    /// The groups that are below their policy.
+    pub fn groups_below_policy(&self) -> &BTreeSet<GroupId> {
+        self.work.below_policy()
+    }
+
+    /// The work of each disk.
+    pub fn work(&self) -> &WorkIndex {
+        &self.work
+    }
+
+    /// Raises the map's version, once for a command that changed the map.
+    pub(crate) fn map_changed(&mut self) {
+        self.totals.map_version = self.totals.map_version.saturating_add(1);
+        self.map.set_version(self.totals.map_version);
+    }
 }

@@ -13,9 +13,9 @@ use wire::outcome::Outcome;
 
 use crate::MetaState;
 use crate::db::error::{Error, Result, broken, invalid, refuse};
+use crate::db::parse::next_id;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
-use crate::tenants::buckets::{SMALL_SUFFIX, next_id};
 
 /// Most slots per disk. More distinct sets of disks only make it likelier that three failures hit one of them.
 const SLOTS_PER_DISK_MAX: u32 = 1000;
@@ -23,6 +23,9 @@ const SLOTS_PER_DISK_MAX: u32 = 1000;
 pub const SUBSTITUTES_MAX: u32 = 64;
 /// Groups that one command adds to a profile that grows.
 const GROWTH_STEP: u32 = 256;
+
+/// Suffix of the names of profiles that serve only the small objects of another profile.
+pub(crate) const SMALL_SUFFIX: &str = ".small";
 
 impl MetaState {
     pub(crate) fn create_profile(&mut self, tx: &mut Tx<'_>, create: wire::CreateProfile) -> Result<Outcome> {
@@ -185,6 +188,30 @@ impl MetaState {
         self.totals.next_group = next;
         self.map_changed();
         Ok(())
+    }
+
+    /// A profile, and the one of its small objects.
+    pub fn with_companion(&self, id: ProfileId) -> impl Iterator<Item = &Profile> {
+        let main = self.map.profiles().get(&id);
+        main.into_iter().chain(main.and_then(|main| self.map.profiles().get(&main.small()?.profile)))
+    }
+
+    pub(crate) fn profile_for_bucket(&self, name: &str) -> Result<ProfileId> {
+        let name: ProfileName = name.parse()?;
+        if name.as_str().ends_with(SMALL_SUFFIX) {
+            let sentence =
+                format!("profile {name} only serves small objects: name the profile without {SMALL_SUFFIX}");
+            return Err(invalid(sentence));
+        }
+        let profile = self.map.profile_named(name.as_str());
+        let missing =
+            || refuse(ErrorCode::NoSuchProfile, format!("there is no profile {name}; create it first"));
+        Ok(profile.ok_or_else(missing)?.id())
+    }
+
+    pub(crate) fn profile_name(&self, profile: ProfileId) -> String {
+        let known = self.map.profiles().get(&profile);
+        known.map_or_else(|| profile.to_string(), |profile| profile.name().to_string())
     }
 }
 

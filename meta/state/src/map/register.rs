@@ -9,6 +9,7 @@ use wire::outcome::Outcome;
 
 use crate::MetaState;
 use crate::db::error::{Result, broken, invalid, refuse};
+use crate::db::parse::shortened;
 use crate::db::tx::Tx;
 use crate::map::admin_state::RETIRED;
 use crate::map::tasks::describe;
@@ -236,13 +237,4 @@ fn parse_disks(reports: &[wire::DiskReport]) -> Result<Vec<Reported>> {
             })
         })
         .collect()
-}
-
-/// The first `bytes_max` bytes of a text, without a part of a character at the end.
-pub fn shortened(text: &str, bytes_max: usize) -> String {
-    let mut end = text.len().min(bytes_max);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text.get(..end).unwrap_or_default().to_owned()
 }

@@ -1,33 +1,17 @@
-//! The bootstrap of the cluster, and the health of nodes and disks.
+//! The health of nodes and disks.
 
 use std::collections::BTreeMap;
 
 use placement::{AdminState, Disk, Health, Node, REASON_BYTES_MAX};
-use proto::{ClusterId, DiskId, ErrorCode, Incarnation, InvalidInput, NodeId, Timestamp, wire};
+use proto::{DiskId, Incarnation, InvalidInput, NodeId, Timestamp, wire};
 use wire::outcome::Outcome;
 
 use crate::MetaState;
-use crate::db::error::{Result, broken, invalid, refuse};
+use crate::db::error::{Result, broken, invalid};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
 
 impl MetaState {
-    pub(crate) fn bootstrap(&mut self, tx: &mut Tx<'_>, found: wire::FoundCluster) -> Result<Outcome> {
-        let id = ClusterId::from_wire(&found.cluster_id)?;
-        if id == ClusterId(0) {
-            return Err(invalid("the cluster id is 0; make one of random bits"));
-        }
-        if self.totals.cluster_id.is_empty() {
-            self.totals.cluster_id = found.cluster_id;
-            self.totals.group_bytes_kept = true;
-            self.raise_level(tx, wire::RaiseLevel { level: found.level })?;
-        } else if self.totals.cluster_id != found.cluster_id {
-            let sentence = "the cluster is founded already: to add this server, use `clusterctl meta add`";
-            return Err(refuse(ErrorCode::AlreadyBootstrapped, sentence));
-        }
-        Ok(Outcome::Done(true))
-    }
-
     /// Sets the health of nodes and disks. Items about an unknown one, or about an earlier run of a node, are ignored: the leader
     /// decided on an older state.
     pub(crate) fn set_health(&mut self, tx: &mut Tx<'_>, set: wire::SetHealth) -> Result<Outcome> {

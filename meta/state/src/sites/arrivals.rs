@@ -20,7 +20,7 @@ use crate::db::error::{Result, invalid, refuse};
 use crate::db::parse::{TIME_MS_MAX, check_precondition};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, row};
-use crate::features::profile_changes::WriteProfiles;
+use crate::tenants::buckets::WriteProfiles;
 use crate::tenants::quota::Usage;
 use crate::versions::commit::{NewExtent, check_attributes, check_content};
 use crate::versions::contents::append;

@@ -21,7 +21,7 @@ use crate::db::error::{Result, invalid};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
 use crate::guards::audit::Act;
-use crate::versions::row_of;
+use crate::tenants::row_of;
 
 const PERIOD_MS: u64 = 12 * HOUR_MS;
 /// The periods that are kept besides the present one.

@@ -30,6 +30,8 @@ mod status;
 mod take_over;
 pub(crate) mod tenant_keys;
 
+use std::collections::BTreeSet;
+
 use env::{KvRead, StorageError};
 use proto::wire::{self, Collection, CopyHead, SitePhase};
 use proto::{ErrorCode, Failure, ProfileId, Timestamp};
@@ -39,11 +41,11 @@ use wire::outcome::Outcome;
 use crate::MetaState;
 use crate::db::cow::{CopyOnWrite, SharedMap};
 use crate::db::error::{Result, refuse};
+use crate::db::pages::page_limit;
 use crate::db::tables as t;
 use crate::db::tx::{CHUNK, Tx, decode, for_each_row, row};
-use crate::features::profile_changes::WriteProfiles;
 use crate::guards::watch;
-use crate::versions::page_limit;
+use crate::tenants::buckets::WriteProfiles;
 
 pub use arrivals::get_staged;
 pub use open_point::find_missing;
@@ -214,5 +216,14 @@ impl MetaState {
     fn put_head(&mut self, tx: &mut Tx<'_>, head: CopyHead) {
         tx.put(t::SITES, keys::head(head.collection()), &head);
         self.sites.heads.insert(head.collection().clone(), head);
+    }
+
+    /// The profiles of all buckets, and that of the copies in a vault.
+    pub fn used_profiles(&self) -> BTreeSet<ProfileId> {
+        self.buckets
+            .values()
+            .map(|bucket| ProfileId(bucket.profile))
+            .chain(self.profile_of_copies())
+            .collect()
     }
 }

@@ -18,11 +18,8 @@ use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
-use crate::features::expiry;
 use crate::sites::tenant_keys::{has_valid_keys, tells_of_removal};
-use crate::tenants::buckets::changed_rate_limit;
-use crate::tenants::{access_keys, public};
-use crate::versions::s3_metadata;
+use crate::tenants::{access_keys, changed_rate_limit, public, rules};
 
 /// A checked change of one row. A version without `content` keeps the bytes of the old row.
 struct Replacement {
@@ -188,8 +185,8 @@ fn check_record(of: &Collection, row: &CopyRow, has_guards: bool) -> Result<()> 
         let is_known = |it: &wire::BucketRecord| has_guards || !tells_of_publishing(it);
         let settings = parse(row, |it| key.is_empty() && is_known(it))?.settings.unwrap_or_default();
         public::check(&settings)?;
-        s3_metadata::check_tags(&settings.tags, BUCKET_TAGS_MAX)?;
-        expiry::check(&settings.expiry)?;
+        rules::check_tags(&settings.tags, BUCKET_TAGS_MAX)?;
+        crate::tenants::rules::check_expiry_rules(&settings.expiry)?;
     } else if key.is_empty() {
         let limit = parse::<wire::TenantRecord>(row, |it| {
             has_valid_keys(&of.tenant, it) && (has_guards || !tells_of_removal(it))

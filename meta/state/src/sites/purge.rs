@@ -13,7 +13,7 @@ use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
-use crate::versions::delete::EXTENTS_PER_COMMAND;
+use crate::globals::bounds::EXTENTS_PER_COMMAND;
 
 /// The rows of a queue that one step reads.
 const CHUNK: usize = 32;

@@ -10,10 +10,10 @@ use proto::{BucketId, ErrorCode};
 use super::keys;
 use crate::MetaState;
 use crate::db::error::{Error, Result, invalid, refuse};
+use crate::db::pages::Cursor;
 use crate::db::tables as t;
 use crate::db::tx::{CHUNK, decode, row};
 use crate::features::get::get_object;
-use crate::features::list::Cursor;
 use crate::versions::describe;
 use crate::versions::older::{Versions, numbered_version};
 

@@ -1,21 +1,10 @@
-//! Limits on the bytes and the work of one command, on the buckets of a tenant, and on counted bytes.
-//! `docs/internals/bounds.md` says what bounds each table and each command.
+//! Limits on the buckets of a tenant, on their settings, and on its counted bytes. `docs/internals/bounds.md` has the reasons.
 
-use proto::limits::HEADER_BYTES_MAX;
-use proto::prost::Message;
-use proto::{ByteSize, ErrorCode, Level, TenantId, wire};
-use wire::command::Action;
+use proto::{ByteSize, ErrorCode, TenantId, wire};
 
 use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
-use crate::db::tx::Tx;
-use crate::versions::delete::EXTENTS_PER_COMMAND;
 
-/// Largest command that is proposed. The command of the largest object has a quarter of this size.
-const COMMAND_BYTES_MAX: usize = 1 << 20;
-/// Largest command with rows of another cluster. Below level 4, the expiry rules and the CORS rules of a bucket can each fill a
-/// command, and one row has both.
-const COPY_BYTES_MAX: usize = 5 * COMMAND_BYTES_MAX / 2;
 /// The settings of one bucket: tags, expiry rules, CORS rules and policy together.
 pub(crate) const SETTINGS_BYTES_MAX: usize = 512 << 10;
 /// The settings of all buckets of a tenant. The command that deletes the tenant copies them into its history.
@@ -25,11 +14,6 @@ pub(crate) const BUCKETS_MAX: usize = 10_000;
 /// Copies take no space on disks, so only these limits keep the counters of a tenant and of the cluster from overflowing.
 pub(crate) const TENANT_BYTES_MAX: u64 = 1 << 59;
 const CLUSTER_BYTES_MAX: u64 = 1 << 62;
-/// This many bytes of a row are as much work as one extent.
-pub(crate) const ROW_BYTES_PER_EXTENT: usize = 8 << 10;
-
-// An entry that is too large for a message to the other servers would be sent to them for ever, and block all later entries.
-const _: () = assert!(COPY_BYTES_MAX + COMMAND_BYTES_MAX < HEADER_BYTES_MAX);
 
 /// The reason for which a version shares the extents of another one. The value multiplies the limits on counted bytes.
 #[derive(Clone, Copy)]
@@ -39,27 +23,7 @@ pub(crate) enum Sharing {
     Restore = 2,
 }
 
-/// The size above which a command is not proposed.
-pub fn command_bytes_max(command: &wire::Command) -> usize {
-    let has_rows = matches!(command.action, Some(Action::CopyRows(_) | Action::ImportVersions(_)));
-    if has_rows { COPY_BYTES_MAX } else { COMMAND_BYTES_MAX }
-}
-
-/// The work of handling the row of a version, in extents. It is 0 for all ordinary rows.
-pub(crate) fn work_of(row: &wire::ObjectRow) -> usize {
-    row.encoded_len() / ROW_BYTES_PER_EXTENT
-}
-
 impl MetaState {
-    pub(crate) fn has_bounds(&self) -> bool {
-        self.level() >= Level::BOUNDS
-    }
-
-    /// Whether the command has to leave further versions and uploads to the next one.
-    pub(crate) fn is_spent(&self, tx: &Tx<'_>) -> bool {
-        self.has_bounds() && tx.work >= EXTENTS_PER_COMMAND
-    }
-
     pub(crate) fn check_room_for_bucket(&self, tenant: &wire::TenantRow) -> Result<()> {
         if self.has_bounds() && self.buckets_of(TenantId(tenant.id)).count() >= BUCKETS_MAX {
             let sentence = format!("tenant {} may have {BUCKETS_MAX} buckets: delete one first", tenant.name);

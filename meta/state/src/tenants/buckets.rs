@@ -1,20 +1,18 @@
 //! The commands that create, change and delete buckets, and their descriptions for clients.
 
+use env::{KvRead, StorageError};
 use proto::limits::{BUCKET_TAGS_MAX, CORS_BYTES_MAX};
 use proto::prost::Message;
-use proto::{BucketId, BucketName, ErrorCode, ProfileId, ProfileName, TenantId, wire};
+use proto::{BucketId, BucketName, ErrorCode, ProfileId, TenantId, wire};
 use wire::outcome::Outcome;
 
 use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
+use crate::db::parse::next_id;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
-use crate::features::expiry;
-use crate::tenants::{public, quota};
-use crate::versions::{row_of, s3_metadata};
-
-/// Suffix of the names of profiles that serve only the small objects of another profile.
-pub(crate) const SMALL_SUFFIX: &str = ".small";
+use crate::map::profiles::SMALL_SUFFIX;
+use crate::tenants::{public, quota, row_of, rules};
 
 impl MetaState {
     pub(crate) fn create_bucket(&mut self, tx: &mut Tx<'_>, create: wire::CreateBucket) -> Result<Outcome> {
@@ -101,9 +99,9 @@ impl MetaState {
         }
         let key = t::number_key(id.0);
         let tags = set.tags.map(|tags| tags.tags);
-        tags.as_ref().map_or(Ok(()), |tags| s3_metadata::check_tags(tags, BUCKET_TAGS_MAX))?;
+        tags.as_ref().map_or(Ok(()), |tags| rules::check_tags(tags, BUCKET_TAGS_MAX))?;
         let rules = set.expiry.map(|expiry| expiry.rules);
-        rules.as_ref().map_or(Ok(()), |rules| expiry::check(rules))?;
+        rules.as_ref().map_or(Ok(()), |rules| rules::check_expiry_rules(rules))?;
         let cors = set.cors.map(|cors| cors.rules);
         if cors.iter().flatten().map(Message::encoded_len).sum::<usize>() > CORS_BYTES_MAX {
             return Err(invalid(format!("the CORS rules have more than {CORS_BYTES_MAX} bytes")));
@@ -187,43 +185,6 @@ impl MetaState {
         Ok(())
     }
 
-    pub(crate) fn set_tenant(&mut self, tx: &mut Tx<'_>, set: wire::SetTenant) -> Result<Outcome> {
-        let mut row = self.tenant(&set.tenant)?.clone();
-        if let Some(quota) = set.quota {
-            quota::set(&mut row.quota, quota);
-        }
-        if let Some(changes) = set.rate_limit {
-            row.rate_limit = changed_rate_limit(row.rate_limit.unwrap_or_default(), changes)?;
-        }
-        tx.put(t::TENANTS, t::number_key(row.id), &row);
-        self.tenants.insert(row.name.clone(), row);
-        Ok(Outcome::Done(true))
-    }
-
-    pub(crate) fn delete_tenant(&mut self, tx: &mut Tx<'_>, delete: wire::DeleteTenant) -> Result<Outcome> {
-        let row = self.tenant(&delete.tenant)?;
-        let buckets = self.buckets_of(TenantId(row.id)).count();
-        if buckets > 0 {
-            let sentence = format!("tenant {} has {buckets} buckets: remove them first", row.name);
-            return Err(refuse(ErrorCode::NotEmpty, sentence));
-        }
-        self.forget_tenant(tx, &delete.tenant)?;
-        Ok(Outcome::Done(true))
-    }
-
-    pub(crate) fn profile_for_bucket(&self, name: &str) -> Result<ProfileId> {
-        let name: ProfileName = name.parse()?;
-        if name.as_str().ends_with(SMALL_SUFFIX) {
-            let sentence =
-                format!("profile {name} only serves small objects: name the profile without {SMALL_SUFFIX}");
-            return Err(invalid(sentence));
-        }
-        let profile = self.map.profile_named(name.as_str());
-        let missing =
-            || refuse(ErrorCode::NoSuchProfile, format!("there is no profile {name}; create it first"));
-        Ok(profile.ok_or_else(missing)?.id())
-    }
-
     /// The profile for a creation that names none: that of the existing bucket, or else the only one.
     ///
     /// # Errors
@@ -248,11 +209,6 @@ impl MetaState {
         self.bucket(&create.tenant, &create.bucket).is_ok_and(|known| {
             known.former_profile != 0 && named.is_none_or(|named| named.id().0 == known.former_profile)
         })
-    }
-
-    fn profile_name(&self, profile: ProfileId) -> String {
-        let known = self.map.profiles().get(&profile);
-        known.map_or_else(|| profile.to_string(), |profile| profile.name().to_string())
     }
 
     /// A bucket as clients see it.
@@ -309,49 +265,45 @@ impl MetaState {
         }
     }
 
-    /// A tenant as clients see it, with the sums over its buckets.
-    pub(crate) fn describe_tenant(&self, row: &wire::TenantRow) -> wire::Tenant {
-        let mut tenant = wire::Tenant {
-            id: row.id,
-            name: row.name.clone(),
-            created_ms: row.created_ms,
-            quota: row.quota,
-            rate_limit: row.rate_limit,
-            requires_encryption: self.requires_encryption(&row.name),
-            ..Default::default()
+    pub(crate) fn profiles_of(&self, bucket: &wire::BucketRow) -> WriteProfiles {
+        let is_valid = |id: &ProfileId| {
+            self.totals.cluster_time_ms < bucket.former_profile_until_ms
+                && self.map.profiles().contains_key(id)
         };
-        for bucket in self.buckets_of(TenantId(row.id)) {
-            tenant.buckets = tenant.buckets.saturating_add(1);
-            tenant.objects = tenant.objects.saturating_add(bucket.objects);
-            tenant.bytes = tenant.bytes.saturating_add(bucket.bytes);
-            tenant.older_versions = tenant.older_versions.saturating_add(bucket.older_versions);
-            tenant.older_bytes = tenant.older_bytes.saturating_add(bucket.older_bytes);
-            tenant.upload_bytes = tenant.upload_bytes.saturating_add(bucket.upload_bytes);
+        WriteProfiles {
+            current: ProfileId(bucket.profile),
+            former: Some(ProfileId(bucket.former_profile)).filter(is_valid),
         }
-        tenant
+    }
+
+    /// The settings of a bucket with object lock, with the longest retention that applies.
+    pub(crate) fn lock_settings(&self, bucket: &wire::BucketRow) -> Option<wire::BucketLock> {
+        bucket.lock.map(|lock| wire::BucketLock {
+            longest_retention_ms: self.longest_ms(lock.longest_retention_ms),
+            ..lock
+        })
+    }
+
+    pub(crate) fn longest_ms(&self, of_bucket: u64) -> u64 {
+        if of_bucket == 0 { self.safeguards().longest_retention_ms } else { of_bucket }
+    }
+
+    /// Whether a bucket has uploads that are not completed.
+    pub(crate) fn has_uploads(tx: &Tx<'_>, bucket: u32) -> Result<bool, StorageError> {
+        Ok(!tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket), 1)?.is_empty())
     }
 }
 
-/// Applies the limits that a request changes.
-pub(crate) fn changed_rate_limit(
-    old: wire::RateLimit,
-    changes: wire::RateLimit,
-) -> Result<Option<wire::RateLimit>> {
-    if [changes.requests_per_s, changes.bytes_per_s].contains(&Some(0)) {
-        return Err(invalid(
-            "a rate limit of 0 would refuse everything: to stop a tenant, remove its access keys",
-        ));
-    }
-    let new = wire::RateLimit {
-        requests_per_s: quota::changed(old.requests_per_s, changes.requests_per_s),
-        bytes_per_s: quota::changed(old.bytes_per_s, changes.bytes_per_s),
-    };
-    Ok(Some(new).filter(|new| *new != wire::RateLimit::default()))
+/// The profiles with which a bucket or a vault takes new bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WriteProfiles {
+    pub(crate) current: ProfileId,
+    /// The profile with which running puts may go on.
+    pub(crate) former: Option<ProfileId>,
 }
 
-/// An id from a counter that begins at 1, and the counter after it.
-pub(crate) fn next_id(counter: u32, of: &str) -> Result<(u32, u32)> {
-    let id = counter.max(1);
-    let next = id.checked_add(1).ok_or_else(|| invalid(format!("the ids of {of} are used up")))?;
-    Ok((id, next))
+impl WriteProfiles {
+    pub(crate) fn both(self) -> impl Iterator<Item = ProfileId> {
+        std::iter::once(self.current).chain(self.former)
+    }
 }

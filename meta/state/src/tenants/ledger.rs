@@ -1,15 +1,18 @@
 //! The ledger of each tenant. It is stored under the tenant's name, so it outlives the tenant like its deleted versions.
 
-use proto::limits::{DAY_MS, KEY_NOTICES_MAX};
-use proto::{ErrorCode, Failure, wire};
+use proto::limits::{DAY_MS, HOUR_MS, KEY_NOTICES_MAX};
+use proto::{ByteSize, ErrorCode, Failure, Timestamp, wire};
 
 use crate::MetaState;
+use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
-use crate::guards::losses::sum;
 
 /// Operators are told this long before an access key ends.
 const KEY_NOTICE_MS: u64 = 30 * DAY_MS;
+
+/// The hours whose losses count.
+const HOURS: u64 = 24;
 
 impl MetaState {
     /// The ledger of a tenant. A tenant that has never lost a version or changed a setting has none.
@@ -90,4 +93,58 @@ impl MetaState {
             u32::try_from(keys.len()).unwrap_or(u32::MAX),
         )
     }
+
+    /// Refuses a write of a tenant that is frozen, or that lacks room for its deleted versions.
+    ///
+    /// # Errors
+    ///
+    /// `Locked`, `QuotaExceeded`.
+    pub fn check_writable(&self, tenant: &str, lacks_room: bool) -> Result<(), Failure> {
+        let Some(ledger) = self.ledger(tenant) else { return Ok(()) };
+        if let Some(wire::Frozen { since_ms, reason }) = &ledger.frozen {
+            let sentence = format!(
+                "tenant {tenant} is frozen since {}, by {reason}: it can be read, but not changed, until an operator thaws it",
+                Timestamp::from_millis(*since_ms)
+            );
+            return Err(Failure::new(ErrorCode::Locked, sentence));
+        }
+        if lacks_room {
+            let sentence = format!(
+                "the cluster has no room for more deleted data of tenant {tenant}: {} in {} deleted or replaced versions are \
+                 in their grace period; wait until the oldest are purged, or ask an operator to purge them",
+                ByteSize(ledger.deleted_bytes),
+                ledger.deleted_versions
+            );
+            return Err(Failure::new(ErrorCode::QuotaExceeded, sentence));
+        }
+        Ok(())
+    }
+
+    /// Whether nothing of the tenant may expire or be purged: it is frozen or being restored, or the metadata was restored.
+    pub fn is_held(&self, tenant: &str) -> bool {
+        self.is_frozen(tenant) || self.is_salvaging() || self.restore_of(tenant).is_some()
+    }
+
+    /// Whether the tenant can be read, but not changed.
+    pub fn is_frozen(&self, tenant: &str) -> bool {
+        self.ledger(tenant).is_some_and(|ledger| ledger.frozen.is_some())
+    }
+}
+
+/// The first hour that counts at `now`.
+pub(crate) fn first_hour(now: Timestamp) -> u64 {
+    (now.as_millis() / HOUR_MS + 1).saturating_sub(HOURS)
+}
+
+pub(crate) fn counts(hour: &wire::LossHour, now: Timestamp) -> bool {
+    (first_hour(now)..first_hour(now) + HOURS).contains(&hour.hour)
+}
+
+/// The losses that count at `now`.
+pub(crate) fn sum(hours: &[wire::LossHour], now: Timestamp) -> wire::Quantity {
+    let mut sum = wire::Quantity::default();
+    for hour in hours.iter().filter(|hour| counts(hour, now)) {
+        sum.add(wire::Quantity { versions: hour.versions, bytes: hour.bytes });
+    }
+    sum
 }

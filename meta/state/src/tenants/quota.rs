@@ -7,18 +7,16 @@
 use std::collections::BTreeMap;
 
 use env::{KvRead, StorageError};
-use proto::limits::{NO_QUOTA, NULL_VERSION};
+use proto::limits::NO_QUOTA;
 use proto::{BucketId, ByteSize, ErrorCode, TenantId, wire};
 
 use crate::MetaState;
-use crate::checks::Invariant;
 use crate::db::cow::SharedMap;
 use crate::db::error::{Error, Result, refuse};
-use crate::db::parse::command_id;
+use crate::db::invariant::Invariant;
 use crate::db::tables as t;
-use crate::db::tx::{Tx, row};
-use crate::versions::older::{is_kept, older_version};
-use crate::versions::row_of;
+use crate::db::tx::Tx;
+use crate::tenants::row_of;
 
 /// Open uploads may count as this many objects beyond a quota, so that a tenant at its quota can still replace large objects.
 pub(crate) const UPLOAD_OBJECTS_SPARE: u64 = 1_000;
@@ -203,23 +201,6 @@ impl MetaState {
         Ok(())
     }
 
-    /// The usage of those versions that a new version under the key replaces for good.
-    pub(crate) fn replaced(
-        &self,
-        kv: &dyn KvRead,
-        bucket: BucketId,
-        key: &[u8],
-        latest: Option<&wire::ObjectRow>,
-    ) -> Result<Usage, StorageError> {
-        let versioning = self.versioning(bucket);
-        let null = match versioning {
-            wire::Versioning::Suspended => older_version(kv, bucket, key, NULL_VERSION)?,
-            wire::Versioning::Never | wire::Versioning::Enabled => None,
-        };
-        let gone = latest.filter(|latest| !is_kept(versioning, latest)).into_iter().chain(null.as_ref());
-        Ok(gone.fold(Usage::default(), |sum, row| sum.plus(Usage::object(row.size))))
-    }
-
     /// Whether a quota applies to the bucket that a put wants to write to.
     pub fn is_limited(&self, open: &wire::OpenPut) -> bool {
         let bucket = self.bucket(&open.tenant, &open.bucket).map(|bucket| BucketId(bucket.id));
@@ -243,28 +224,4 @@ fn exceeded(
     }
     sentence += "; delete objects and their older versions, or ask an operator for a larger quota";
     refuse(ErrorCode::QuotaExceeded, sentence)
-}
-
-/// Refuses a put for which the quotas have no room now. Clients of earlier releases do not name the key of the put, so only their
-/// commits are checked.
-///
-/// # Errors
-///
-/// `QuotaExceeded`, `NoSuchBucket`, `InvalidRequest`; those of the store.
-pub fn check_open(state: &MetaState, kv: &dyn KvRead, open: &wire::OpenPut) -> Result<()> {
-    if open.key.is_empty() {
-        return Ok(());
-    }
-    let bucket = BucketId(state.bucket(&open.tenant, &open.bucket)?.id);
-    let bytes = open.bytes_hint.max(1);
-    if let Some(part) = &open.part {
-        let key = t::part_key(command_id(&part.upload)?, part.number);
-        let before =
-            || Ok(Usage::part(row::<wire::PartRow>(kv, t::PARTS, &key)?.map_or(0, |part| part.size)));
-        return state.check_quota(bucket, Usage::part(bytes), before);
-    }
-    let latest = || row(kv, t::OBJECTS, &t::object_key(bucket, &open.key));
-    state.check_quota(bucket, Usage::object(bytes), || {
-        state.replaced(kv, bucket, &open.key, latest()?.as_ref())
-    })
 }

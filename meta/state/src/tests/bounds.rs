@@ -16,7 +16,7 @@ use crate::guards::purge::NextPurge;
 use crate::sites;
 use crate::tenants::bounds::{BUCKETS_MAX, SETTINGS_BYTES_MAX, TENANT_BYTES_MAX, TENANT_SETTINGS_BYTES_MAX};
 use crate::tenants::quota::UPLOAD_OBJECTS_SPARE;
-use crate::versions::{older, uploads};
+use crate::versions::uploads;
 
 /// A command for the bucket `b`.
 macro_rules! ask {
@@ -305,7 +305,7 @@ fn reads_are_lazy() {
         ask!(run, DeleteObject, key: "z", version: run.cluster.index).unwrap();
     }
     let store = Uncompacted { kv: &run.cluster.kv, keys: &run.keys, steps: Cell::new(0) };
-    older::list_versions(&run.cluster.state, &store, &message!(ListVersions, tenant: "t", bucket: "b"))
+    list::list_versions(&run.cluster.state, &store, &message!(ListVersions, tenant: "t", bucket: "b"))
         .unwrap();
     assert!(store.steps.take() < 410);
     let mut pending = Pending::new();
@@ -523,7 +523,7 @@ fn the_largest_old_settings_are_carried() {
     vault.done(Action::NotePull(note));
     let copy = message!(CopyRows, command_id: vault.command_id(), collection: of, added: [message!(Arrival, row: first.rows[0])]);
     let command = message!(Command, action: Action::CopyRows(copy.clone()));
-    assert!(command.encoded_len() + (256 << 10) < crate::tenants::bounds::command_bytes_max(&command));
+    assert!(command.encoded_len() + (256 << 10) < crate::globals::bounds::command_bytes_max(&command));
     assert_eq!(vault.apply_command(command), Outcome::Done(true));
 }
 
@@ -544,7 +544,7 @@ fn listings_fit_a_message() {
     }
     let Cluster { state, kv, .. } = &run.cluster;
     let objects = list::list_objects(state, kv, &message!(ListObjects, tenant: "t", bucket: "b")).unwrap();
-    let all = older::list_versions(state, kv, &message!(ListVersions, tenant: "t", bucket: "b")).unwrap();
+    let all = list::list_versions(state, kv, &message!(ListVersions, tenant: "t", bucket: "b")).unwrap();
     let parts = uploads::list_parts(
         state,
         kv,

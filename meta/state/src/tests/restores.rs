@@ -6,9 +6,9 @@ use wire::{LockMode, TaskState};
 
 use super::*;
 use crate::features::get::get_object;
+use crate::features::list::list_versions;
 use crate::features::restore::plan_restore;
 use crate::tenants::list::list_buckets;
-use crate::versions::older::list_versions;
 
 /// All that a client can see of the tenant: each bucket with its settings, and with its versions in their order.
 type View = Vec<(wire::Bucket, Vec<wire::Object>)>;

@@ -11,7 +11,6 @@ use wire::{ExpiryRule, Quota, Versioning};
 use super::*;
 use crate::features::expiry::Search;
 use crate::features::{get, list};
-use crate::versions::older;
 
 const KEYS: [&str; 4] = ["a", "a/b", "a/c", "d"];
 
@@ -479,7 +478,7 @@ fn listed(cluster: &Cluster, limit: u32) -> Vec<(String, u64, bool, bool)> {
     let mut ask = wire::ListVersions { tenant: "t".into(), bucket: "b".into(), limit, ..Default::default() };
     let mut all = Vec::new();
     loop {
-        let page = older::list_versions(&cluster.state, &kv, &ask).unwrap();
+        let page = list::list_versions(&cluster.state, &kv, &ask).unwrap();
         assert!(page.versions.len() <= limit as usize);
         all.extend(page.versions.into_iter().map(|found| {
             (String::from_utf8(found.key.to_vec()).unwrap(), found.version, found.is_marker, found.is_latest)
@@ -526,10 +525,10 @@ fn versions_fold() {
         limit: 3,
         ..Default::default()
     };
-    let first = older::list_versions(&run.cluster.state, &kv, &ask).unwrap();
+    let first = list::list_versions(&run.cluster.state, &kv, &ask).unwrap();
     assert_eq!((first.versions.len(), &first.prefixes[..]), (2, &[Bytes::from("a/")][..]));
     (ask.after_key, ask.after_version) = (first.next_key, first.next_version);
-    let rest = older::list_versions(&run.cluster.state, &kv, &ask).unwrap();
+    let rest = list::list_versions(&run.cluster.state, &kv, &ask).unwrap();
     assert_eq!((rest.versions.len(), rest.prefixes.len(), rest.next_key.is_empty()), (2, 0, true));
 }
 

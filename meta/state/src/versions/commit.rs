@@ -16,7 +16,7 @@ use crate::db::error::{Result, invalid, refuse};
 use crate::db::parse::{check_precondition, granted_extent};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
-use crate::features::profile_changes::WriteProfiles;
+use crate::tenants::buckets::WriteProfiles;
 use crate::tenants::quota::Usage;
 use crate::versions::{ObjectEntry, rechecks, s3_metadata};
 

@@ -12,17 +12,13 @@ use crate::MetaState;
 use crate::db::error::{Result, corrupt};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
-use crate::tenants::bounds::work_of;
+use crate::globals::bounds::work_of;
+use crate::map::extents::bytes_of;
 
 /// Most extents in an object's row. With more, a page of a listing would be slow.
 const IN_ROW_MAX: usize = 32;
 /// Extents in one row of `contents`.
 const PAGE: usize = 256;
-
-/// The total length of some extents.
-pub(crate) fn bytes_of(extents: &[wire::ExtentRef]) -> u64 {
-    extents.iter().fold(0, |sum, extent| sum.saturating_add(extent.length))
-}
 
 impl MetaState {
     /// Lists the extents of a new object.

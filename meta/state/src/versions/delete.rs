@@ -8,11 +8,9 @@ use crate::MetaState;
 use crate::db::error::{Error, Result, invalid};
 use crate::db::parse::check_precondition;
 use crate::db::tx::Tx;
+use crate::globals::bounds::EXTENTS_PER_COMMAND;
 use crate::tenants::quota::Usage;
 use crate::versions::ObjectEntry;
-
-/// A batch deletion stops after the object with which it reaches this number of extents.
-pub(crate) const EXTENTS_PER_COMMAND: usize = 4_096;
 
 impl MetaState {
     /// Removes the object, or one version of it.

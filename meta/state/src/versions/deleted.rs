@@ -120,16 +120,6 @@ impl MetaState {
             self.names_of(bucket).ok_or_else(|| corrupt(format!("bucket {bucket} has no tenant")))?;
         Ok(t::deleted_key(tenant, name, key, version))
     }
-
-    /// The names of a bucket's tenant and of the bucket.
-    pub fn names_of(&self, bucket: BucketId) -> Option<(&str, &str)> {
-        let row = self.buckets.get(&bucket)?;
-        let tenant = match &row.clearing {
-            Some(clearing) => &self.tasks.get(TaskId(clearing.task))?.tenant,
-            None => &self.tenants.values().find(|tenant| tenant.id == row.tenant)?.name,
-        };
-        Some((tenant, &row.name))
-    }
 }
 
 fn count_row(ledger: &mut wire::Ledger, time_ms: u64, bytes: u64) {

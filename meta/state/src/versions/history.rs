@@ -4,23 +4,18 @@
 //! queue of their tenant, so they last as long as deleted versions.
 
 use bytes::Bytes;
-use env::{KeyRange, KvRead, Order, StorageError};
-use proto::limits::HOUR_MS;
+use env::{KeyRange, KvRead, StorageError};
 use proto::prost::Message;
 use proto::{BucketId, wire};
 
 use crate::MetaState;
 use crate::db::error::{Result, corrupt};
+use crate::db::parse::shortened;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
-use crate::map::register::shortened;
 
 /// The audit log has the whole text of an event.
 const DETAIL_BYTES_MAX: usize = 512;
-/// Rows of activity on one page.
-const ACTIVITY_PAGE: usize = 512;
-/// Rows of buckets on one page. Each may have large settings.
-const EVENTS_PAGE: usize = 64;
 
 /// A bucket without its counters. Both parts are absent for a bucket that does not exist.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -173,44 +168,4 @@ impl MetaState {
         }
         Ok(())
     }
-}
-
-/// A page of a tenant's activity, or of its events. The first byte of the position tells the table.
-///
-/// # Errors
-///
-/// `NoSuchTenant`, `UpgradeNeeded`; those of the store.
-pub fn list_history(
-    state: &MetaState,
-    kv: &dyn KvRead,
-    list: &wire::ListHistory,
-) -> Result<wire::ListHistoryReply> {
-    state.check_known(&list.tenant)?;
-    let mut reply =
-        wire::ListHistoryReply { status: state.ledger_status(&list.tenant), ..Default::default() };
-    let behind =
-        |range: KeyRange, after: &[u8]| if range.contains(after) { range.after(after) } else { range };
-    let position = |table: u8, key: &[u8]| Bytes::from([&[table], key].concat());
-    if let Some(after) = list.after.strip_prefix(b"e") {
-        let range = behind(KeyRange::prefix(&t::bucket_histories(&list.tenant)), after);
-        for (key, value) in kv.scan(t::HISTORY, &range, Order::Ascending, EVENTS_PAGE)? {
-            let row: wire::HistoryRow = decode(t::HISTORY, value)?;
-            reply.events.extend(row.event.filter(|event| event.time_ms >= list.since_ms));
-            reply.next = position(b'e', &key);
-        }
-        return Ok(reply);
-    }
-    let range = crate::guards::activity::rows_from(&list.tenant, list.since_ms / HOUR_MS);
-    reply.next = position(b'e', &[]);
-    for (key, value) in kv.scan(
-        t::ACTIVITY,
-        &behind(range, list.after.get(1..).unwrap_or_default()),
-        Order::Ascending,
-        ACTIVITY_PAGE,
-    )? {
-        let row: wire::Activity = decode(t::ACTIVITY, value)?;
-        reply.activity.extend(Some(row).filter(|row| row.last_ms >= list.since_ms));
-        reply.next = position(b'a', &key);
-    }
-    Ok(reply)
 }

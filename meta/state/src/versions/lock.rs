@@ -6,10 +6,9 @@ use wire::outcome::Outcome;
 use wire::{Hold, LockMode, Retention};
 
 use crate::MetaState;
-use crate::checks::Invariant;
 use crate::db::error::{Error, Result, invalid, refuse};
+use crate::db::invariant::Invariant;
 use crate::db::tx::Tx;
-use crate::guards::extensions::extended_until_ms;
 use crate::versions::no_such_object;
 use crate::versions::older::find_version;
 
@@ -155,18 +154,6 @@ impl MetaState {
             || old.zip(set.default_retention).is_some_and(|(old, new)| is_weaker_default(new, old))
     }
 
-    /// The settings of a bucket with object lock, with the longest retention that applies.
-    pub(crate) fn lock_settings(&self, bucket: &wire::BucketRow) -> Option<wire::BucketLock> {
-        bucket.lock.map(|lock| wire::BucketLock {
-            longest_retention_ms: self.longest_ms(lock.longest_retention_ms),
-            ..lock
-        })
-    }
-
-    fn longest_ms(&self, of_bucket: u64) -> u64 {
-        if of_bucket == 0 { self.safeguards().longest_retention_ms } else { of_bucket }
-    }
-
     fn check_retention(&self, settings: wire::BucketLock, retention: Retention) -> Result<()> {
         let period_ms = retention.until_ms.saturating_sub(self.totals.cluster_time_ms);
         check_period(retention.mode(), period_ms, settings.longest_retention_ms)
@@ -244,4 +231,10 @@ fn check_period(mode: LockMode, period_ms: u64, longest_ms: u64) -> Result<()> {
 
 fn without_lock(bucket: &wire::BucketRow) -> Error {
     refuse(ErrorCode::WrongBucketState, format!("bucket {} has no object lock: enable it first", bucket.name))
+}
+
+/// The new end of the retention, if the lock has only become longer.
+pub(crate) fn extended_until_ms(before: wire::Lock, after: wire::Lock) -> Option<u64> {
+    let (old, new) = before.retention.zip(after.retention)?;
+    (before.hold == after.hold && old.mode == new.mode && old.until_ms < new.until_ms).then_some(new.until_ms)
 }

@@ -6,27 +6,23 @@
 
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError};
-use proto::limits::{KEY_BYTES_MAX, LIST_PAGE_MAX, NULL_VERSION, TAGS_MAX};
-use proto::prost::Message;
+use proto::limits::{NULL_VERSION, TAGS_MAX};
 use proto::{BucketId, ObjectKey, wire};
 use wire::Versioning;
 use wire::outcome::Outcome;
 
 use crate::MetaState;
-use crate::db::error::{Result, invalid};
+use crate::db::error::Result;
+use crate::db::pages::Cursor;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, row};
-use crate::features::list::{Cursor, FOLDING_CHUNK, Fold, PAGE_BYTES, briefly};
-use crate::tenants::bounds::work_of;
+use crate::globals::bounds::work_of;
+use crate::tenants::quota::Usage;
+use crate::tenants::rules;
 use crate::versions::lock::Released;
-use crate::versions::{ObjectEntry, describe, no_such_object, page_limit, s3_metadata};
+use crate::versions::{ObjectEntry, no_such_object};
 
 impl MetaState {
-    /// The versioning of a bucket.
-    pub(crate) fn versioning(&self, bucket: BucketId) -> Versioning {
-        self.buckets.get(&bucket).map_or(Versioning::Never, wire::BucketRow::versioning)
-    }
-
     /// Puts a new object under a key, with the default retention of its bucket.
     pub(crate) fn place(
         &mut self,
@@ -189,7 +185,7 @@ impl MetaState {
     pub(crate) fn set_object_tags(&mut self, tx: &mut Tx<'_>, set: wire::SetObjectTags) -> Result<Outcome> {
         let key = ObjectKey::parse(set.key)?;
         let tags = set.tags.unwrap_or_default().tags;
-        s3_metadata::check_tags(&tags, TAGS_MAX)?;
+        rules::check_tags(&tags, TAGS_MAX)?;
         let bucket = BucketId(self.bucket(&set.tenant, &set.bucket)?.id);
         let found = find_version(&tx.view(), bucket, key.as_bytes(), set.version)?;
         let found = found.filter(|row| !row.is_marker);
@@ -315,6 +311,23 @@ impl MetaState {
         })?;
         Ok(())
     }
+
+    /// The usage of those versions that a new version under the key replaces for good.
+    pub(crate) fn replaced(
+        &self,
+        kv: &dyn KvRead,
+        bucket: BucketId,
+        key: &[u8],
+        latest: Option<&wire::ObjectRow>,
+    ) -> Result<Usage, StorageError> {
+        let versioning = self.versioning(bucket);
+        let null = match versioning {
+            wire::Versioning::Suspended => older_version(kv, bucket, key, NULL_VERSION)?,
+            wire::Versioning::Never | wire::Versioning::Enabled => None,
+        };
+        let gone = latest.filter(|latest| !is_kept(versioning, latest)).into_iter().chain(null.as_ref());
+        Ok(gone.fold(Usage::default(), |sum, row| sum.plus(Usage::object(row.size))))
+    }
 }
 
 /// Stores a version whose tags or lock have changed. Nothing else of a version can change.
@@ -416,58 +429,6 @@ pub(crate) fn find_version(
     older_version(kv, bucket, key, version)
 }
 
-/// A page of all versions and markers.
-///
-/// # Errors
-///
-/// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; those of the store.
-pub fn list_versions(
-    state: &MetaState,
-    kv: &dyn KvRead,
-    list: &wire::ListVersions,
-) -> Result<wire::ListVersionsReply> {
-    state.check_serving()?;
-    let bucket = BucketId(state.bucket(&list.tenant, &list.bucket)?.id);
-    if [&list.prefix, &list.delimiter, &list.after_key].iter().any(|bytes| bytes.len() > KEY_BYTES_MAX) {
-        return Err(invalid(format!("a prefix, delimiter or key has more than {KEY_BYTES_MAX} bytes")));
-    }
-    let fold = Fold { prefix: list.prefix.clone(), delimiter: list.delimiter.clone() };
-    let limit = page_limit(list.limit, LIST_PAGE_MAX);
-    let chunk = if list.delimiter.is_empty() { limit.saturating_add(1) } else { FOLDING_CHUNK };
-    let mut rows = Versions::new(kv, bucket, &list.prefix, chunk);
-    if let Some(folded) = fold.of(&list.after_key) {
-        rows.skip(&folded);
-    } else if !list.after_key.is_empty() {
-        rows.go_behind_page(&list.after_key, list.after_version)?;
-    }
-    let mut reply = wire::ListVersionsReply::default();
-    let mut last = (Bytes::new(), 0);
-    // The key of the last version in the reply. Further versions of this key are not the latest.
-    let mut listed_key = Bytes::new();
-    let mut bytes = 0;
-    while let Some((key, is_latest)) = rows.peek()? {
-        if reply.versions.len().saturating_add(reply.prefixes.len()) >= limit || bytes >= PAGE_BYTES {
-            (reply.next_key, reply.next_version) = last;
-            break;
-        }
-        if let Some(folded) = fold.of(&key) {
-            rows.skip(&folded);
-            bytes += folded.len();
-            reply.prefixes.push(folded.clone());
-            last = (folded, 0);
-            continue;
-        }
-        let Some(row) = rows.next(is_latest)? else { break };
-        let mut object = briefly(describe(&key, &row));
-        object.is_latest = is_latest || listed_key != key && !has_latest(kv, bucket, &key, &row)?;
-        bytes += object.encoded_len();
-        reply.versions.push(object);
-        last = (key.clone(), row.version);
-        listed_key = key;
-    }
-    Ok(reply)
-}
-
 /// All versions and markers of a bucket, by key, the newest first.
 pub(crate) struct Versions<'a> {
     bucket: BucketId,
@@ -505,7 +466,7 @@ impl<'a> Versions<'a> {
     }
 
     /// Skips the keys that begin with `prefix`.
-    fn skip(&mut self, prefix: &[u8]) {
+    pub(crate) fn skip(&mut self, prefix: &[u8]) {
         self.latest.skip(&t::object_key(self.bucket, prefix));
         self.older.skip(&t::object_key(self.bucket, prefix));
     }
@@ -526,17 +487,4 @@ impl<'a> Versions<'a> {
         let cursor = if is_latest { &mut self.latest } else { &mut self.older };
         cursor.next(self.chunk)?.map(|(_, value)| decode(t::VERSIONS, value)).transpose()
     }
-}
-
-/// Whether the key has a newer version than this older one.
-fn has_latest(
-    kv: &dyn KvRead,
-    bucket: BucketId,
-    key: &[u8],
-    row: &wire::ObjectRow,
-) -> Result<bool, StorageError> {
-    if kv.get(t::OBJECTS, &t::object_key(bucket, key))?.is_some() {
-        return Ok(true);
-    }
-    Ok(newest_older(kv, bucket, key)?.is_some_and(|newest| newest.version != row.version))
 }

@@ -1,12 +1,10 @@
 //! Validation of the S3 metadata of objects.
 
-use std::collections::BTreeMap;
-
 use proto::InvalidInput;
-use proto::limits::{
-    S3_HEADERS_BYTES_MAX, STORAGE_CLASS_BYTES_MAX, TAG_NAME_CHARS_MAX, TAG_VALUE_CHARS_MAX, TAGS_MAX,
-};
+use proto::limits::{S3_HEADERS_BYTES_MAX, STORAGE_CLASS_BYTES_MAX, TAGS_MAX};
 use proto::wire::{self, ChecksumKind, S3Facts};
+
+use crate::tenants::rules::check_tags;
 
 const MD5_BYTES: usize = 16;
 const SEALED_KEY_BYTES_MAX: usize = 100;
@@ -56,21 +54,6 @@ pub(crate) fn check(facts: &S3Facts) -> Result<(), InvalidInput> {
         ));
     }
     check_tags(&facts.tags, TAGS_MAX)
-}
-
-pub(crate) fn check_tags(tags: &BTreeMap<String, String>, most: usize) -> Result<(), InvalidInput> {
-    if tags.len() > most {
-        return Err(InvalidInput::new(format!("{} tags; at most {most} are allowed", tags.len())));
-    }
-    for (name, value) in tags {
-        let (name_chars, value_chars) = (name.chars().count(), value.chars().count());
-        if !(1..=TAG_NAME_CHARS_MAX).contains(&name_chars) || value_chars > TAG_VALUE_CHARS_MAX {
-            return Err(InvalidInput::new(format!(
-                "tag {name:?}: a name has 1 to {TAG_NAME_CHARS_MAX} characters, a value at most {TAG_VALUE_CHARS_MAX}"
-            )));
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -17,14 +17,14 @@ use wire::outcome::Outcome;
 
 use crate::MetaState;
 use crate::db::error::{Error, Result, invalid, refuse};
+use crate::db::pages::{Cursor, PAGE_BYTES, page_limit};
 use crate::db::parse::{check_precondition, command_id};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, for_each_row, row};
-use crate::features::list::{Cursor, PAGE_BYTES};
-use crate::tenants::bounds::ROW_BYTES_PER_EXTENT;
+use crate::globals::bounds::ROW_BYTES_PER_EXTENT;
 use crate::tenants::quota::Usage;
 use crate::versions::commit::{check_attributes, check_content};
-use crate::versions::{ObjectEntry, page_limit, rechecks, s3_metadata};
+use crate::versions::{ObjectEntry, rechecks, s3_metadata};
 
 /// Uploads that one command aborts.
 const EXPIRED_PER_TICK: usize = 16;
@@ -37,6 +37,9 @@ const FACTS_BYTES_PER_EXTENT: usize = 1 << 10;
 
 /// Value of a row in `open_uploads` that listings skip.
 pub(crate) const HIDDEN: &[u8] = b"h";
+
+/// Uploads that one command aborts. Each may have thousands of parts.
+const UPLOADS_PER_COMMAND: usize = 16;
 
 /// The upload that a request names.
 struct UploadRequest<'a> {
@@ -396,9 +399,19 @@ impl MetaState {
         if upload.completed.is_some() || upload.is_aborted { Err(missing(id)) } else { Ok((id, upload)) }
     }
 
-    /// Whether a bucket has uploads that are not completed.
-    pub(crate) fn has_uploads(tx: &Tx<'_>, bucket: u32) -> Result<bool, StorageError> {
-        Ok(!tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket), 1)?.is_empty())
+    pub(crate) fn clear_uploads(&mut self, tx: &mut Tx<'_>, bucket: BucketId) -> Result<usize> {
+        let rows = tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket.0), UPLOADS_PER_COMMAND)?;
+        for (key, _) in &rows {
+            if self.is_spent(tx) {
+                break;
+            }
+            let (_, id) = t::open_upload_of(key)?;
+            let row: Option<wire::UploadRow> = tx.row(t::UPLOADS, &t::command_key(id))?;
+            if self.drop_upload(tx, id, &row.unwrap_or_default())? {
+                tx.delete(t::OPEN_UPLOADS, key.clone());
+            }
+        }
+        Ok(rows.len())
     }
 }
 

@@ -14,6 +14,7 @@ use meta::state::checks::verify;
 use meta::state::db::tables;
 use meta::state::features::can_stop::{self, ReportedDisks};
 use meta::state::features::status;
+use meta::state::map::maintenance;
 use meta::state::map::work::assign::{Cursors, assign_work};
 use meta::state::map::work::batching::Batching;
 use meta::state::{Error, MetaState, Pending};
@@ -189,7 +190,7 @@ fn ask(machine: &MetaState, rows: &ScratchKv, draws: &Stream) -> Result<(), Erro
         };
         for daemons in [Daemons::Node(node.id.0), Daemons::Rack(node.rack.to_string())] {
             // Two sites may have a rack of the same name.
-            if let Ok(stopped) = can_stop::nodes_meant(machine, &daemons) {
+            if let Ok(stopped) = maintenance::nodes_meant(machine, &daemons) {
                 can_stop::obstacles(machine, rows, &stopped, &heard)?;
             }
         }

@@ -14,8 +14,9 @@ use env::{KvRead, Monotonic};
 use meta::state::checks::verify;
 use meta::state::db::tables;
 use meta::state::features::expiry::Search;
+use meta::state::features::list;
 use meta::state::tenants::{self, access_keys};
-use meta::state::versions::{older, uploads};
+use meta::state::versions::uploads;
 use meta::state::{MetaState, refused};
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
@@ -139,7 +140,7 @@ impl Tenancy {
         let mut list = of_bucket!(ListVersions { delimiter: delimiter.into(), limit: self.page() });
         let (mut listed, mut folders) = Listing::default();
         for _ in 0..STEPS_MAX {
-            let page = older::list_versions(&self.machine, &self.rows, &list)?;
+            let page = list::list_versions(&self.machine, &self.rows, &list)?;
             listed.extend(page.versions.into_iter().map(|version| (version.key, version.is_marker)));
             folders.extend(page.prefixes);
             if page.next_key.is_empty() {

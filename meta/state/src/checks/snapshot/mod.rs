@@ -26,13 +26,13 @@ use proto::{BucketId, ErrorCode, GroupId, Statement, Timestamp, wire};
 use wire::change_request::Change;
 use wire::{ChangeRequest, LockMode, ObjectRow};
 
-use crate::apply::approvals::Request;
 use crate::checks::snapshot::sites::CopyComparison;
 use crate::db::error::{Result, refuse};
 use crate::db::tables as t;
 use crate::db::tx::{CHUNK, decode, row};
-use crate::versions::contents::{bytes_of, extents_from};
-use crate::versions::extent_id;
+use crate::guards::requests::Request;
+use crate::map::extents::{bytes_of, extent_id};
+use crate::versions::contents::extents_from;
 use crate::{MetaState, map};
 
 /// The state whose table a pass reads.

@@ -11,9 +11,9 @@ use crate::db::tables as t;
 use crate::db::tx::row;
 use crate::features::recode::is_weaker;
 use crate::features::recode::swap::may_follow;
+use crate::map::extents::extent_id;
 use crate::map::forwarding::old_of;
 use crate::map::swaps;
-use crate::versions::extent_id;
 
 /// A state with its rows.
 pub(crate) type View<'a> = (&'a MetaState, &'a dyn KvRead);

@@ -8,7 +8,7 @@ use proto::{TenantName, wire};
 
 use crate::MetaState;
 use crate::db::error::Result;
-use crate::map::maps::fill_page;
+use crate::db::pages::fill_page;
 
 /// Most erasures in the status.
 const ERASURES_MAX: usize = 100;

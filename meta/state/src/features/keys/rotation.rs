@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::keys::sealed_by;
 use proto::limits::REWRAPS_MAX;
 use proto::wire::outcome::Outcome;
-use proto::{ErrorCode, Level, wire};
+use proto::{ErrorCode, wire};
 
 use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
@@ -19,28 +19,6 @@ use crate::tenants::access_keys::SECRET_BYTES_MAX;
 use crate::tenants::keys::{Kind, add_wrap, is_wrap, remember_id};
 
 impl MetaState {
-    /// Refuses a new value that a rotation would miss. The first format is accepted until the first retirement.
-    pub(crate) fn check_sealed(&self, sealed: &[u8]) -> Result<()> {
-        let wire::Sealing { current, retired, .. } = self.sealing();
-        let used = match sealed_by(sealed) {
-            id if id == *current || *current == 0 => return Ok(()),
-            0 if retired.is_empty() => return Ok(()),
-            0 => "a key without an id".to_owned(),
-            id => format!("key {id:016x}"),
-        };
-        let sentence = format!(
-            "the cluster's sealing key is {current:016x}, but the value is sealed with {used}: use the newest sealing key file"
-        );
-        Err(refuse(ErrorCode::StaleKey, sentence))
-    }
-
-    /// The first value that names a sealing key makes that key current.
-    pub(crate) fn adopt_sealing_key(&mut self, tx: &mut Tx<'_>, sealed: &[u8]) {
-        if self.sealing().current == 0 && sealed_by(sealed) != 0 && self.level() >= Level::TENANT_KEYS {
-            self.change_sealing(tx, |sealing| sealing.current = sealed_by(sealed));
-        }
-    }
-
     pub(crate) fn set_sealing_key(&mut self, tx: &mut Tx<'_>, set: wire::SetSealingKey) -> Result<Outcome> {
         let wire::SetSealingKey { id, expected, .. } = set;
         if id == 0 {
@@ -164,10 +142,5 @@ impl MetaState {
             tx.delete(t::KEYS, Kind::Retirement.key(digest));
         }
         Ok(())
-    }
-
-    /// All keys that are not erased, with their tenants.
-    pub(crate) fn all_keys(&self) -> impl Iterator<Item = (&str, &wire::TenantKey)> {
-        self.tenant_keys().flat_map(|row| row.keys.iter().map(|key| (row.tenant.as_str(), key)))
     }
 }

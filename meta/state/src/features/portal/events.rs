@@ -10,10 +10,10 @@ use proto::wire::{self, PortalEvent, PortalMember, PortalProblem, PortalRoster};
 
 use super::{roster, rows};
 use crate::MetaState;
+use crate::db::parse::shortened;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, for_each_row};
 use crate::guards::audit::Act;
-use crate::map::register::shortened;
 
 const KEPT_MS: u64 = 400 * DAY_MS;
 const EVENTS_MAX: u64 = 10_000;

@@ -17,9 +17,9 @@ use wire::{TaskKind, TaskState};
 
 use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
+use crate::db::parse::next_id;
 use crate::db::tx::Tx;
 use crate::map::tasks::describe;
-use crate::tenants::buckets::next_id;
 
 /// Recodings that run or are paused at once. Other tasks need room, too.
 const ACTIVE_MAX: usize = 64;

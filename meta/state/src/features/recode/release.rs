@@ -10,10 +10,10 @@ use wire::outcome::Outcome;
 
 use crate::MetaState;
 use crate::db::error::{Result, refuse};
+use crate::db::parse::shortened;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, row};
 use crate::map::forwarding::key_of;
-use crate::map::register::shortened;
 use crate::map::swaps;
 
 /// The places of backups that are told apart. Further places share an entry.

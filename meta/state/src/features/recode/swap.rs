@@ -17,9 +17,9 @@ use crate::db::error::{Result, invalid, refuse};
 use crate::db::parse::granted_extent;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::map::extents::extent_id;
 use crate::map::forwarding::key_of;
 use crate::map::{swaps, wrong_map};
-use crate::versions::extent_id;
 
 /// The old extent of a swap whose lengths and ids are valid at `now`.
 fn check_names(swap: &wire::Swap, now: Timestamp) -> Result<&wire::ExtentRef> {

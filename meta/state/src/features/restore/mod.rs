@@ -19,13 +19,13 @@ use wire::{TaskKind, TaskState};
 
 use crate::MetaState;
 use crate::db::error::{Error, Result, invalid, refuse};
+use crate::db::parse::next_id;
 use crate::db::pending::Pending;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
 use crate::guards::watch::caller;
 use crate::map::tasks::{Ending, describe};
 use crate::tenants::bounds::Sharing;
-use crate::tenants::buckets::next_id;
 use crate::versions::history;
 
 /// The versions that one step handles. Other commands wait meanwhile.
@@ -51,11 +51,6 @@ struct Step<'a> {
 }
 
 impl MetaState {
-    /// The task that is restoring a tenant.
-    pub(crate) fn restore_of(&self, tenant: &str) -> Option<&wire::Task> {
-        self.tasks.active().find(|task| task.kind() == TaskKind::Restore && task.tenant == tenant)
-    }
-
     /// An undelete passes the freeze, and may add a version behind the position of a restore. That restore must then keep the
     /// versioning and the object lock that the version needs.
     pub(crate) fn tell_restore(&mut self, tx: &mut Tx<'_>, tenant: &str, bucket: &str) -> Result<()> {

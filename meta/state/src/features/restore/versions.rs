@@ -16,16 +16,16 @@ use wire::{Hold, LockMode};
 use super::{Step, raise};
 use crate::MetaState;
 use crate::db::error::Result;
+use crate::db::pages::Cursor;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
-use crate::features::list::Cursor;
 use crate::features::undelete::copy_of;
-use crate::tenants::bounds::work_of;
+use crate::globals::bounds::{EXTENTS_PER_COMMAND, work_of};
+use crate::map::extents::extent_id;
 use crate::tenants::quota::Usage;
-use crate::versions::delete::EXTENTS_PER_COMMAND;
+use crate::versions::ObjectEntry;
 use crate::versions::older::{Versions, find_version, newest_older, rewrite_version, with_access};
 use crate::versions::past::Past;
-use crate::versions::{ObjectEntry, extent_id};
 
 /// Newer keys that are named.
 const EXAMPLES_MAX: usize = 5;

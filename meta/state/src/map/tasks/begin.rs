@@ -10,10 +10,9 @@ use wire::{TaskKind, TaskState};
 
 use crate::MetaState;
 use crate::db::error::{Error, Result, invalid};
+use crate::db::parse::{next_id, shortened};
 use crate::db::tx::Tx;
-use crate::map::register::shortened;
 use crate::map::tasks::{ExistingTask, Scope, describe};
-use crate::tenants::buckets::next_id;
 
 /// Tasks that run or are paused at once.
 const ACTIVE_MAX: usize = 256;

@@ -10,7 +10,7 @@ pub mod scrub;
 
 use std::collections::BTreeMap;
 
-use env::StorageError;
+use env::{KvRead, StorageError};
 use placement::{AdminState, Disk, Health, REASON_BYTES_MAX, Slot};
 use proto::{DiskId, GroupId, NodeId, TaskId, wire};
 use wire::outcome::Outcome;
@@ -18,9 +18,9 @@ use wire::{TaskKind, TaskState};
 
 use crate::MetaState;
 use crate::db::error::{Result, corrupt, invalid};
+use crate::db::parse::shortened;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
-use crate::map::register::shortened;
 
 /// Finished tasks that are kept for operators.
 const ENDED_MAX: usize = 100;
@@ -291,5 +291,10 @@ impl MetaState {
         let Some(mut task) = self.tasks.get(task).filter(|task| task.is_active()).cloned() else { return };
         task.count_done(1, bytes);
         self.put_task(tx, task);
+    }
+
+    /// The task that is restoring a tenant.
+    pub(crate) fn restore_of(&self, tenant: &str) -> Option<&wire::Task> {
+        self.tasks.active().find(|task| task.kind() == TaskKind::Restore && task.tenant == tenant)
     }
 }

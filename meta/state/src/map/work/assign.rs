@@ -12,12 +12,12 @@ use proto::{DiskId, GroupId, NodeId, SlotIndex, wire};
 
 use crate::MetaState;
 use crate::db::error::{Result, corrupt};
+use crate::db::pages::page_limit;
 use crate::db::tables as t;
 use crate::db::tx::{decode, row};
 use crate::map::moves::to_placement_with_kept;
 use crate::map::work::batching::Batching;
 use crate::map::{known_node, wrong_map};
-use crate::versions::page_limit;
 
 /// Rows of one group that one search reads. The limit keeps a group whose work is for other nodes from delaying the other groups.
 /// The next search continues behind these rows.

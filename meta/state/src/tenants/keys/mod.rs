@@ -20,18 +20,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use env::{KeyRange, KvRead, StorageError};
-use proto::ErrorCode;
 use proto::keys::sealed_by;
 use proto::limits::{RETIRED_KEYS_MAX, TENANT_KEYS_MAX, WRAPS_MAX};
-use proto::wire::outcome::Outcome;
-use proto::wire::{self, KeyOrigin, TenantKey, TenantKeys};
+use proto::wire::{self, TenantKey, TenantKeys};
+use proto::{ErrorCode, Level};
 
 use crate::MetaState;
-use crate::checks::Invariant;
 use crate::db::error::{Error, Result, invalid, refuse};
+use crate::db::invariant::Invariant;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, for_each_row, row};
-use crate::guards::audit::Act;
 
 /// Longest wrap of a tenant key.
 const WRAP_BYTES_MAX: usize = 128;
@@ -98,47 +96,6 @@ impl MetaState {
         self.access_keys.values()
     }
 
-    pub(crate) fn add_tenant_key(&mut self, tx: &mut Tx<'_>, add: wire::AddTenantKey) -> Result<Outcome> {
-        self.tenant(&add.tenant)?;
-        let origin = KeyOrigin::try_from(add.origin).map_err(|_| invalid("a key has no such origin"))?;
-        let given = add.key.as_ref().ok_or_else(|| invalid("the request has no key"))?;
-        let mut row = self.keys_of(&add.tenant);
-        if row.is_erased || row.has_erased(given.id) {
-            return Err(erased(&add.tenant));
-        }
-        if origin == KeyOrigin::FirstUse && !row.needs_key() {
-            return Ok(Outcome::Done(true));
-        }
-        let wrap = self.checked_wrap(given)?;
-        if row.key(given.id).is_none() {
-            if row.keys.len() + row.erased.len() >= TENANT_KEYS_MAX {
-                return Err(invalid(format!(
-                    "a tenant has at most {TENANT_KEYS_MAX} keys, including erased ones"
-                )));
-            }
-            let place = if origin == KeyOrigin::Import { 0 } else { row.keys.len() };
-            row.keys.insert(
-                place,
-                TenantKey { id: given.id, created_ms: tx.now.as_millis(), ..Default::default() },
-            );
-        }
-        row.keys.iter_mut().filter(|key| key.id == given.id).try_for_each(|key| add_wrap(key, wrap))?;
-        if self.keys.tenants.get(&add.tenant) != Some(&row) {
-            self.adopt_sealing_key(tx, wrap);
-            self.put_keys(tx, row)?;
-            self.record(tx, tx.caller.clone(), Act::new("add-tenant-key", add.to_string()))?;
-        }
-        Ok(Outcome::Done(true))
-    }
-
-    /// The one wrap of a key in a request.
-    pub(crate) fn checked_wrap<'a>(&self, key: &'a TenantKey) -> Result<&'a Bytes> {
-        match key.wraps.as_slice() {
-            [wrap] if key.id != 0 && is_wrap(wrap) => self.check_sealed(wrap).map(|()| wrap),
-            _ => Err(invalid("a tenant key needs an id, and one wrap that names its sealing key")),
-        }
-    }
-
     pub(crate) fn keys_of(&self, tenant: &str) -> TenantKeys {
         self.keys.tenants.get(tenant).cloned().unwrap_or_else(|| without_keys(tenant))
     }
@@ -163,13 +120,40 @@ impl MetaState {
         change(sealing);
         tx.put(t::KEYS, Kind::Sealing.key(""), sealing);
     }
+
+    /// Refuses a new value that a rotation would miss. The first format is accepted until the first retirement.
+    pub(crate) fn check_sealed(&self, sealed: &[u8]) -> Result<()> {
+        let wire::Sealing { current, retired, .. } = self.sealing();
+        let used = match sealed_by(sealed) {
+            id if id == *current || *current == 0 => return Ok(()),
+            0 if retired.is_empty() => return Ok(()),
+            0 => "a key without an id".to_owned(),
+            id => format!("key {id:016x}"),
+        };
+        let sentence = format!(
+            "the cluster's sealing key is {current:016x}, but the value is sealed with {used}: use the newest sealing key file"
+        );
+        Err(refuse(ErrorCode::StaleKey, sentence))
+    }
+
+    /// The first value that names a sealing key makes that key current.
+    pub(crate) fn adopt_sealing_key(&mut self, tx: &mut Tx<'_>, sealed: &[u8]) {
+        if self.sealing().current == 0 && sealed_by(sealed) != 0 && self.level() >= Level::TENANT_KEYS {
+            self.change_sealing(tx, |sealing| sealing.current = sealed_by(sealed));
+        }
+    }
+
+    /// All keys that are not erased, with their tenants.
+    pub(crate) fn all_keys(&self) -> impl Iterator<Item = (&str, &wire::TenantKey)> {
+        self.tenant_keys().flat_map(|row| row.keys.iter().map(|key| (row.tenant.as_str(), key)))
+    }
 }
 
 pub(crate) fn without_keys(tenant: &str) -> TenantKeys {
     TenantKeys { tenant: tenant.to_owned(), ..Default::default() }
 }
 
-fn erased(tenant: &str) -> Error {
+pub(crate) fn erased(tenant: &str) -> Error {
     refuse(
         ErrorCode::KeyErased,
         format!("operators have erased the encryption key of tenant {tenant}: ask them"),
