@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use placement::{CannotLeave, ClusterMap, Domain, FailureDomain, Fills, Layout, Profile, check_hardware};
 use proto::{DiskId, wire};
 use state::MetaState;
+use state::features::profile_changes;
 
 /// The present layout. This visits each slot.
 pub fn layout<'a>(state: &'a MetaState, fills: &'a Fills) -> Layout<'a> {
@@ -39,7 +40,7 @@ pub fn legalize(state: &MetaState, layout: &mut Layout<'_>) -> BTreeMap<String, 
 
 /// The shortage that would keep the stored data of a profile from a larger failure domain. `apply` finds all other obstacles.
 pub fn shortage_for_domain(state: &MetaState, set: &wire::SetProfile, fills: &Fills) -> Option<CannotLeave> {
-    let changed = state.with_larger_domain(set).ok()?;
+    let changed = profile_changes::with_larger_domain(state, set).ok()?;
     let mut map = state.map().clone();
     for profile in &changed {
         map.put_profile(profile.clone()).ok()?;

@@ -6,6 +6,7 @@ use env::Rng;
 use placement::{AdminState, Avoid, Fills, Group, Health, Node, Profile, pick_for_write, to_placement};
 use proto::limits::{GRANT_MS, RECODE_PERCENT, extent_bytes_max};
 use proto::{DiskId, GroupId, NodeId, wire};
+use state::features::recode;
 
 use super::Round;
 use super::pass::Batch;
@@ -142,7 +143,7 @@ fn choose_group<'a>(
         let groups = pick_for_write(state.map(), profile.id(), &avoid, CHOICES, round.rng.u64());
         let groups = groups.iter().filter_map(|id| state.map().groups().get(id));
         groups
-            .filter(|group| state.is_sound(group) && !group.below_policy)
+            .filter(|group| recode::is_sound(state, group) && !group.below_policy)
             .min_by_key(|group| group.disks().map(coming).sum::<u64>())
     };
     let full = state.map().disks().keys().copied().filter(lacks_room).collect();

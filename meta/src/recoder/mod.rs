@@ -17,6 +17,7 @@ use env::{KvRead, Monotonic, Rng};
 use placement::Fills;
 use proto::wire::command::Action;
 use proto::{CommandId, Timestamp, wire};
+use state::features::{profile_changes, recode};
 use state::{MetaState, Result};
 
 use crate::options::JobLimits;
@@ -76,7 +77,7 @@ pub struct Recoder {
 impl Recoder {
     /// Whether a task is active, or old extents wait for their release.
     pub(crate) fn is_needed(state: &MetaState, kv: &dyn KvRead) -> Result<bool> {
-        Ok(state.conversions().next().is_some() || state.totals().has_recoded && releases::exist(kv)?)
+        Ok(recode::conversions(state).next().is_some() || state.totals().has_recoded && releases::exist(kv)?)
     }
 
     /// Decides one round.
@@ -87,13 +88,13 @@ impl Recoder {
     pub fn next(&mut self, round: &Round<'_, impl Rng>) -> Result<Decisions> {
         let state = round.state;
         let mut decisions = Decisions { commands: self.releases.next(round)?, ..Decisions::default() };
-        let tasks =
-            Vec::from_iter(state.conversions().filter(|(task, _)| task.state() == wire::TaskState::Running));
+        let tasks = Vec::from_iter(
+            recode::conversions(state).filter(|(task, _)| task.state() == wire::TaskState::Running),
+        );
         self.tasks.retain(|id, _| tasks.iter().any(|(task, _)| task.id == *id));
         for (task, conversion) in tasks {
-            let switches = state
-                .buckets_to_switch(conversion)
-                .filter(|(tenant, bucket)| state.may_switch(tenant, bucket, conversion.to));
+            let switches = recode::buckets_to_switch(state, conversion)
+                .filter(|(tenant, bucket)| profile_changes::may_switch(state, tenant, bucket, conversion.to));
             decisions.commands.extend(switches.take(SWITCHES_MAX).map(|(tenant, bucket)| {
                 Action::SetBucketProfile(wire::SetBucketProfile {
                     tenant: tenant.to_owned(),
@@ -123,7 +124,7 @@ impl Recoder {
                 continue;
             }
             passes.finish(round, conversion);
-            if let Some(reason) = passes.result().filter(|_| state.may_end_recode(task)) {
+            if let Some(reason) = passes.result().filter(|_| recode::may_end_recode(state, task)) {
                 let state = wire::TaskState::Done.into();
                 decisions.commands.push(Action::EndTask(wire::EndTask { id: task.id, state, reason }));
             }
@@ -134,7 +135,9 @@ impl Recoder {
                     Some(of_release.map_or_else(|| reason.clone(), |old| format!("{reason}; {old}")))
                 }
                 Some(Wait::Repair(reason)) => Some(reason),
-                None if passes.has_found_nothing() => of_release.or_else(|| state.writer_of(conversion)),
+                None if passes.has_found_nothing() => {
+                    of_release.or_else(|| recode::writer_of(state, conversion))
+                }
                 None => passes.problem(),
             };
             decisions.waits.extend(reason.map(|reason| (task.id, reason)));

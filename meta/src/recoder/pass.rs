@@ -8,7 +8,7 @@ use proto::{GroupId, ProfileId, wire};
 use state::Result;
 use state::db::tables as t;
 use state::db::tx::row;
-use state::features::recode::{Conversion, Destination};
+use state::features::recode::{self, Conversion, Destination};
 use state::map::forwarding::key_of;
 
 use super::Round;
@@ -117,7 +117,7 @@ impl Passes {
 
     /// Begins a pass, if one is due.
     fn begin<R>(&mut self, round: &Round<'_, R>, conversion: Conversion) -> bool {
-        let is_final = round.state.writer_of(conversion).is_none();
+        let is_final = recode::writer_of(round.state, conversion).is_none();
         if let Some(last) = &mut self.last {
             // A new bucket may have got the old profile.
             last.is_final &= is_final;
@@ -146,12 +146,12 @@ impl Passes {
             &key,
         )?);
         let (Some((group, row)), None) = (found, state.forwarding(kv, &key)?) else { return Ok(None) };
-        match state.destination(conversion, group, &row) {
+        match recode::destination(state, conversion, group, &row) {
             Destination::Stays => {}
             Destination::StaysStronger => self.current.stronger += 1,
             Destination::Profile(profile) => {
                 self.current.has_work = true;
-                if row.missing == 0 && state.is_sound(group) {
+                if row.missing == 0 && recode::is_sound(state, group) {
                     return Ok(Some(profile));
                 }
                 self.current.problem.get_or_insert_with(|| {
@@ -175,7 +175,7 @@ impl Passes {
     /// Ends a pass whose walk has ended. The task must have no running job.
     pub(super) fn finish<R>(&mut self, round: &Round<'_, R>, conversion: Conversion) {
         if self.waiting.is_empty() && self.walk.take_if(|walk| walk.is_done()).is_some() {
-            self.current.is_final &= round.state.writer_of(conversion).is_none();
+            self.current.is_final &= recode::writer_of(round.state, conversion).is_none();
             self.idle_passes = if self.current.has_progress { 0 } else { self.idle_passes.saturating_add(1) };
             let back_off = BackOff::new(Duration::from_millis(250), round.limits.lease / 6);
             self.next_pass_at = round.now.after(back_off.pause(self.idle_passes));

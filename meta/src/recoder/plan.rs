@@ -2,7 +2,7 @@
 
 use placement::{Fills, Profile, Tolerance, tolerance};
 use proto::wire;
-use state::features::recode::is_weaker;
+use state::features::recode::{self, is_weaker};
 use state::{MetaState, Result};
 
 use super::job::fill_percent_max;
@@ -18,13 +18,13 @@ const NODE_BYTES_PER_S: u64 = 40_000_000;
 /// The reason why the order would be refused, unless it only lacks the approval of a weaker code.
 pub fn plan(state: &MetaState, order: &wire::Recode, fills: &Fills) -> Result<wire::PlanRecodeReply> {
     let map = state.map();
-    let (conversion, from) = state.check_recode(order)?;
+    let (conversion, from) = recode::check_recode(state, order)?;
     let to = state.profile(conversion.to)?;
-    let bytes = state.bytes_of_source(conversion.source);
+    let bytes = recode::bytes_of_source(state, conversion.source);
     let stored =
         |profile: &Profile| bytes.div_ceil(profile.k() as u64).saturating_mul(profile.slots() as u64);
     let tolerates = |main: &Profile| {
-        let groups = state.groups_of(main.id()).filter(|group| !group.below_policy);
+        let groups = recode::groups_of(state, main.id()).filter(|group| !group.below_policy);
         let each = groups
             .filter_map(|group| Some(tolerance(map, map.profiles().get(&group.profile)?, &group.slots, 0)));
         each.reduce(Tolerance::min_of).map(Into::into)
@@ -41,7 +41,7 @@ pub fn plan(state: &MetaState, order: &wire::Recode, fills: &Fills) -> Result<wi
         tolerance_before: tolerates(from),
         tolerance_after: tolerates(to),
         is_weaker: is_weaker(to, from),
-        buckets: u32::try_from(state.buckets_to_switch(conversion).count()).unwrap_or(u32::MAX),
+        buckets: u32::try_from(recode::buckets_to_switch(state, conversion).count()).unwrap_or(u32::MAX),
         bytes_per_s: (nodes * NODE_BYTES_PER_S).min(limit.unwrap_or(u64::MAX)),
     })
 }

@@ -9,6 +9,7 @@ use proto::wire::command::Action;
 use state::Result;
 use state::db::tables as t;
 use state::db::tx::decode;
+use state::features::recode;
 use state::map::swaps::all_releases;
 
 use super::Round;
@@ -41,7 +42,7 @@ impl Releases {
             let absence = round
                 .absent_voter
                 .map(|id| format!("metadata server {id} has to confirm that the old shards may go"));
-            match state.obstacle_to_release(kv, &release, wall)?.or(absence) {
+            match recode::obstacle_to_release(state, kv, &release, wall)?.or(absence) {
                 Some(reason) => _ = self.obstacles.entry(release.task).or_insert(reason),
                 None => commands.push(Action::ReleaseExtents(release)),
             }

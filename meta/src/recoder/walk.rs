@@ -7,7 +7,7 @@ use proto::{ExtentId, GroupId, wire};
 use state::MetaState;
 use state::db::tables as t;
 use state::db::tx::decode;
-use state::features::recode::Source;
+use state::features::recode::{self, Source};
 
 /// The position of one pass.
 pub(super) enum Walk {
@@ -22,7 +22,7 @@ impl Walk {
     pub(super) fn new(state: &MetaState, source: Source) -> Self {
         match source {
             Source::Profile(id) => {
-                let groups = state.groups_of(id).filter(|group| state.current_bytes(group.id) > 0);
+                let groups = recode::groups_of(state, id).filter(|group| state.current_bytes(group.id) > 0);
                 Self::Groups(groups.map(|group| (ExtentId(0), group.id)).collect())
             }
             Source::Bucket(id) => {

@@ -12,6 +12,7 @@ use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{ErrorCode, ExtentId, Failure, Identity, InvalidInput, Role, Timestamp, wire};
 use state::MetaState;
+use state::features::keys;
 
 use super::changes::Sender;
 use super::operations::check_new_member;
@@ -28,7 +29,7 @@ const EXPIRED_SHOWN_MS: u64 = 7 * DAY_MS;
 /// its certificate.
 pub(super) async fn report_calls<E: DaemonEnv>(service: Service<E>) {
     while let Some(shared) = service.shared() {
-        let leader = shared.leader().filter(|_| shared.read_local(MetaState::is_protected));
+        let leader = shared.leader().filter(|_| shared.read_local(|state| state.is_protected()));
         let caller = shared.caller.clone();
         drop(shared);
         if let Some(target) = leader {
@@ -105,7 +106,7 @@ impl<E: DaemonEnv> ServerState<E> {
         sender: &Sender,
     ) -> Result<Reply, Failure> {
         let (_, change) = wire::ChangeRequest::parse(&sign.request)?;
-        if self.read_local(MetaState::level) < change.level() {
+        if self.read_local(|state| state.level()) < change.level() {
             // Older servers cannot read the change, so it must not get into the log.
             self.read_linearized(|state| Ok(state.check_level_of(&change)?)).await?;
         }
@@ -144,7 +145,7 @@ impl<E: DaemonEnv> ServerState<E> {
             check_new_member(add)?;
         }
         self.read_linearized(|state| {
-            state.check_key_change(&change)?;
+            keys::check_key_change(state, &change)?;
             Ok(state.check_change(&change, true)?)
         })
         .await

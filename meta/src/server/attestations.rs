@@ -75,7 +75,7 @@ impl<E: DaemonEnv> ServerState<E> {
             return Ok(());
         }
         self.raft.linearize().await?;
-        if !self.read_local(MetaState::is_protected) {
+        if !self.read_local(|state| state.is_protected()) {
             let mut key = vec![0; 32];
             self.env.rng().fill(&mut key);
             let grace_ms = millis(self.options.first_grace);

@@ -11,9 +11,9 @@ use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{ErrorCode, Failure, Identity, Level, ObjectKey, Serial, wire};
 use state::guards::watch;
+use state::refused;
 use state::tenants::public;
 use state::versions::rechecks;
-use state::{MetaState, refused};
 
 use super::service::{LeaderState, ServerState};
 use crate::raft::node::sequencer::{Proposer, Ticket};
@@ -45,7 +45,7 @@ impl<E: DaemonEnv> ServerState<E> {
         if let Reply::CommitObject(commit) = &mut reply {
             commit.tolerance.get_or_insert_with(|| self.raft.tolerance());
         } else if let Reply::RegisterNode(registered) = &mut reply {
-            registered.grants = self.read_local(MetaState::grant_rules);
+            registered.grants = self.read_local(|state| state.grant_rules());
         }
         Ok(reply)
     }
@@ -130,7 +130,7 @@ impl<E: DaemonEnv> ServerState<E> {
         let optional =
             [(Level::PUBLISHING, public::strip as fn(&mut Action)), (Level::RECHECKS, rechecks::strip)];
         for (level, strip) in optional {
-            let is_early = || self.read_local(MetaState::level) < level;
+            let is_early = || self.read_local(|state| state.level()) < level;
             if action.level() >= level && is_early() {
                 if !self.raft.has_applied_its_term() {
                     // A new leader may not have applied the end of the upgrade yet.
@@ -173,7 +173,7 @@ impl<E: DaemonEnv> ServerState<E> {
             self.raft.linearize().await?;
             self.read_local(|state| state.allows(&action))?;
         }
-        if self.raft.leads_by_its_own_clock() && self.read_local(MetaState::is_protected) {
+        if self.raft.leads_by_its_own_clock() && self.read_local(|state| state.is_protected()) {
             // The answers of a majority bring their clocks. Otherwise one wrong clock could set cluster time ahead.
             self.raft.linearize().await?;
         }

@@ -13,7 +13,6 @@
 use env::DaemonEnv;
 use proto::wire::command::Action;
 use proto::{Failure, Level, wire};
-use state::MetaState;
 use state::versions::uploads;
 use tokio::sync::RwLock;
 
@@ -43,7 +42,7 @@ impl<E: DaemonEnv> ServerState<E> {
         mut command: wire::Command,
         ticket: Ticket,
     ) -> Result<wire::Outcome, Failure> {
-        let is_early = || self.read_local(MetaState::level) < Level::RECHECKS;
+        let is_early = || self.read_local(|state| state.level()) < Level::RECHECKS;
         match &mut command.action {
             Some(Action::CommitObject(wire::CommitObject { part: Some(part), .. })) if is_early() => {
                 let _passing = self.gates.of(&part.upload).read().await;

@@ -9,6 +9,7 @@ use env::{Clock, DaemonEnv, Rng};
 use proto::wire::command::Action;
 use proto::{CommandId, ErrorCode, Failure, wire};
 use state::MetaState;
+use state::features::{deletion, restore};
 use tracing::debug;
 
 use super::leading::{propose, round_pause};
@@ -50,7 +51,7 @@ async fn turn<E: DaemonEnv>(
     shared.measure_room(leadership.term);
     let restored = restore(shared).await?;
     repair(shared).await?;
-    let deletions = shared.read_local(MetaState::deletions);
+    let deletions = shared.read_local(|state| deletion::deletions(state));
     let purge = shared.next_purge(leadership.term, purge_turns).await?;
     // An early purge does not hurry, since disks need time to report the space that it frees.
     let hurries = purge.as_ref().map_or(!deletions.is_empty(), |purge| purge.full.is_empty());
@@ -91,7 +92,7 @@ async fn restore<E: DaemonEnv>(shared: &ServerState<E>) -> Result<bool, Failure>
         let (rows_max, wall) = (shared.options.restore_step_versions, shared.raft.wall());
         let steps: Vec<_> = shared.read_local(|state| {
             let tend = state.has_site_work(wall).then_some(Action::TendSites(wire::TendSites { rows_max }));
-            state.restores(rows_max).into_iter().map(Action::ContinueRestore).chain(tend).collect()
+            restore::restores(state, rows_max).into_iter().map(Action::ContinueRestore).chain(tend).collect()
         });
         if steps.is_empty() || shared.env.clock().now() >= end {
             return Ok(!steps.is_empty());

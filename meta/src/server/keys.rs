@@ -20,7 +20,7 @@ impl<E: DaemonEnv> ServerState<E> {
             );
             return Err(InvalidInput::new(sentence).into());
         }
-        let reply = self.read_linearized(queries::news).await?;
+        let reply = self.read_linearized(|state| queries::news(state)).await?;
         if let Identity::Gateway(name) = sender {
             self.leader_state(self.raft.leadership().term).key_reports.record(
                 name.to_string(),

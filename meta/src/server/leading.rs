@@ -8,7 +8,7 @@ use futures_util::future;
 use placement::Health;
 use proto::wire::command::Action;
 use proto::{DiskId, ErrorCode, Failure, wire};
-use state::features::expiry::Search;
+use state::features::expiry::{self, Search};
 use tracing::{debug, error, info, warn};
 
 use super::service::{LeaderState, ServerState, Service};
@@ -145,8 +145,9 @@ async fn round<E: DaemonEnv>(
     } else {
         shared.read_long(|state, kv| expiry.next(kv, state.retention_time_at(wall), now, every))
     };
-    let expired =
-        expired.map_err(unreadable)?.filter(|expire| shared.read_local(|state| state.may_expire(expire)));
+    let expired = expired
+        .map_err(unreadable)?
+        .filter(|expire| shared.read_local(|state| expiry::may_expire(state, expire)));
     let (moves, others): (Vec<_>, Vec<_>) = actions
         .into_iter()
         .chain(noted)

@@ -61,7 +61,7 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     pub(super) async fn list_tenants(&self) -> Result<wire::ListTenantsReply, Failure> {
-        let mut reply = self.read_linearized(tenants::list::list_tenants).await?;
+        let mut reply = self.read_linearized(|state| tenants::list::list_tenants(state)).await?;
         self.measure_shares();
         for tenant in &mut reply.tenants {
             tenant.ledger.iter_mut().for_each(|status| self.add_room(status));

@@ -57,7 +57,10 @@ impl<E: DaemonEnv> ServerState<E> {
         self.bootstrapped()?;
         if self.raft.leadership().leads {
             let status = self.status(wire::GetStatus::default()).await?;
-            return Ok((status, self.read_local(tenants::list::list_tenants).map_err(failed)?.tenants));
+            return Ok((
+                status,
+                self.read_local(|state| tenants::list::list_tenants(state)).map_err(failed)?.tenants,
+            ));
         }
         let leader =
             self.leader().ok_or_else(|| unavailable("no majority of the metadata servers answers"))?;

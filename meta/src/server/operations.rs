@@ -35,7 +35,7 @@ const MEMBERS_MAX: usize = 9;
 impl<E: DaemonEnv> ServerState<E> {
     pub(super) fn cluster_info(&self) -> wire::ClusterInfoReply {
         let (revoked, former_members) = self.read_local(|state| {
-            (state.revoked().map(Serial::to_wire).collect(), state.protection().former_members.clone())
+            (state.revoked().iter().map(Serial::to_wire).collect(), state.protection().former_members.clone())
         });
         wire::ClusterInfoReply {
             revoked,
@@ -258,7 +258,7 @@ impl<E: DaemonEnv> ServerState<E> {
     /// Has the state check and record a change of membership. The rule of two persons cannot begin while the result is held.
     async fn announce(&self, action: Action, sender: &Sender) -> Result<OwnedRwLockReadGuard<()>, Failure> {
         let changing = self.changing_members.clone().read_owned().await;
-        if self.read_local(MetaState::is_protected) {
+        if self.read_local(|state| state.is_protected()) {
             self.propose_asked(action, sender).await?;
         }
         Ok(changing)

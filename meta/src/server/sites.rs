@@ -4,6 +4,7 @@ use env::DaemonEnv;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{ErrorCode, Failure, Identity, InvalidInput, wire};
+use state::features::get;
 use state::{MetaState, sites};
 
 use super::changes::Sender;
@@ -23,7 +24,7 @@ impl<E: DaemonEnv> ServerState<E> {
             }
             Call::ListRows(list) => sites::list_rows(state, kv, list).map(Reply::ListRows),
             Call::ReadChanges(read) => sites::read_changes(state, kv, read).map(Reply::ReadChanges),
-            Call::LocateRows(locate) => sites::locate_rows(state, kv, locate).map(Reply::LocateRows),
+            Call::LocateRows(locate) => get::locate_rows(state, kv, locate).map(Reply::LocateRows),
             Call::GetVault(get) => sites::get_vault(state, kv, get, wall).map(Reply::GetVault),
             Call::ListPoints(list) => sites::list_points(state, kv, list).map(Reply::ListPoints),
             Call::FindMissing(find) => sites::find_missing(state, kv, find).map(Reply::FindMissing),

@@ -7,6 +7,7 @@ use proto::wire::outcome::Outcome;
 use proto::wire::{self, TaskKind};
 use proto::{DiskId, ErrorCode, Failure};
 use state::MetaState;
+use state::features::deletion;
 use state::map::tasks::ExistingTask;
 
 use super::changes::Sender;
@@ -79,7 +80,7 @@ impl<E: DaemonEnv> ServerState<E> {
         begin: wire::BeginTask,
         sender: &Sender,
     ) -> Result<wire::BeginTaskReply, Failure> {
-        let found = self.read_local(|state| state.plan_deletion(&begin));
+        let found = self.read_local(|state| deletion::plan_deletion(state, &begin));
         // A deletion that will be refused is proposed, too, so that the audit records it.
         let task = if begin.dry_run { None } else { Some(self.task_of(begin, sender).await?) };
         let (_, slots, bytes) =

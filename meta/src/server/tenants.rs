@@ -4,7 +4,7 @@ use env::{Clock, DaemonEnv};
 use proto::wire::portal_reply::Answer;
 use proto::{Failure, wire};
 use state::features::portal;
-use state::tenants::{self};
+use state::tenants;
 
 use super::changes::Sender;
 use super::service::ServerState;
@@ -48,7 +48,7 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// Asks as a client would, so that no cause of a refusal is missed. Without a key, no quota is checked.
     async fn refuses_puts(&self, tenant: &str) -> bool {
-        for bucket in self.read_local(|state| state.bucket_of_each_profile(tenant)) {
+        for bucket in self.read_local(|state| portal::bucket_of_each_profile(state, tenant)) {
             let open = wire::OpenPut {
                 tenant: tenant.to_owned(),
                 bucket,

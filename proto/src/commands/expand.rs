@@ -7,12 +7,12 @@ macro_rules! commands {
         requested {$(
             $name:ident($command:pat) {
                 call: $text:literal -> $reply:ident, $speaker:ident, $roles:tt,
-                handler: $handler:ident -> $outcome:ident $($columns:tt)*
+                handler: $owner:ident::$handler:ident -> $outcome:ident $($columns:tt)*
             }
         )*}
         internal { $($internal:tt)* }
     ) => {
-        columns! { $context; $($name($command) { handler: $handler -> $outcome $($columns)* })* $($internal)* }
+        columns! { $context; $($name($command) { handler: $owner::$handler -> $outcome $($columns)* })* $($internal)* }
 
         impl Action {
             /// The command that a call asks for, and the conversion of its outcome. `None` for other calls.
@@ -53,7 +53,7 @@ macro_rules! commands {
 macro_rules! columns {
     ($context:ident; $(
         $name:ident($command:pat) {
-            handler: $handler:ident -> $($outcome:ident)|+, id: $id:expr,
+            handler: $owner:ident::$handler:ident -> $($outcome:ident)|+, id: $id:expr,
             level: $level:expr, audit: $audit:expr, approval: $approval:expr,
         }
     )*) => {
@@ -96,13 +96,13 @@ macro_rules! columns {
             }
         }
 
-        /// Calls the handler of a command, which is a method of the metadata state.
+        /// Calls the handler of a command. The caller has to import the layers and features that the table names.
         #[doc(hidden)]
         #[macro_export]
         macro_rules! call_handler {
             ($state:expr, $tx:expr, $action:expr) => {
                 match $action {
-                    $($crate::wire::command::Action::$name(command) => $state.$handler($tx, command),)*
+                    $($crate::wire::command::Action::$name(command) => $owner::$handler($state, $tx, command),)*
                 }
             };
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meta::state::features::expiry;
 use placement::{Group, Health, SlotState};
 use proto::{ShardName, StripeIndex};
 
@@ -154,7 +155,7 @@ fn state_amiss(cluster: &Cluster, latest: &oracle::Metadata, worst: Health) -> R
 fn expiry_amiss(latest: &oracle::Metadata) -> Result<(), String> {
     let soon = latest.machine.retention_time().after(EXPIRES_SOON);
     let expired = oracle::expired(&latest.rows.kv, soon).map_err(|error| error.to_string())?;
-    let due = expired.iter().find(|expire| latest.machine.may_expire(expire));
+    let due = expired.iter().find(|expire| expiry::may_expire(&latest.machine, expire));
     due.map_or(Ok(()), |expire| Err(format!("expiry has not deleted {expire:?}")))
 }
 

@@ -102,7 +102,7 @@ fn snapshot_is_received_and_installed() {
         let snapshot = receive(&follower, sent).await.expect("whole");
         follower.install_snapshot(&meta, snapshot).await.expect("install");
         assert_eq!(rows(&follower), rows(&leader));
-        let tenants = follower.replica().read_memory(state::tenants::list::list_tenants);
+        let tenants = follower.replica().read_memory(|state| state::tenants::list::list_tenants(state));
         assert_eq!(tenants.expect("founded").tenants.len(), 700);
 
         let server = crashed(&server);

@@ -1,4 +1,7 @@
-//! Changes that operators sign, and the two-person rule.
+//! The two-person rule: which changes need signatures, and how a signed change is carried out.
+//!
+//! A stolen certificate of one operator must not be enough to destroy data. So each change that weakens protection is a
+//! [request](crate::guards::requests) that operators sign. The last signature runs the same handler as the plain command would.
 
 use bytes::Bytes;
 use proto::commands::Approval;
@@ -8,10 +11,11 @@ use wire::change_request::Change;
 use wire::command::Action;
 use wire::outcome::Outcome;
 
-use crate::MetaState;
+use crate::apply::MetaState;
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::parse::next_id;
 use crate::db::tx::Tx;
+use crate::features::{keys, recode};
 use crate::guards::audit::Act;
 use crate::guards::requests::Request;
 
@@ -56,7 +60,7 @@ impl MetaState {
                 return Err(approval_needed("recoding to a weaker profile"));
             }
             Change::UndoErasure(_) => return Err(approval_needed("undoing an erasure")),
-            Change::RetireSealingKeys(_) if self.retires_protected_wraps() => {
+            Change::RetireSealingKeys(_) if keys::retires_protected_wraps(self) => {
                 return Err(approval_needed("retiring the sealing key of locked or frozen objects"));
             }
             Change::RetireSealingKeys(_) => (true, "retiring a sealing key"),
@@ -121,7 +125,7 @@ impl MetaState {
         if request.signed.is_done() || earlier.contains(&signer) {
             return Ok(answer(request));
         }
-        self.check_key_change(&request.change)?;
+        keys::check_key_change(self, &request.change)?;
         tx.caller.clone_from(&signature.holder);
         request.signed.signatures.push(signature);
         if earlier.len() + 1 >= self.operators_needed(&request.change, Some(&signer)) {
@@ -146,7 +150,7 @@ impl MetaState {
             Change::Revoke(_) | Change::RevokeHolder(_) => {
                 1 + usize::from(!self.may_revoke_alone(change, signer))
             }
-            Change::RetireSealingKeys(_) if self.retires_protected_wraps() => 2,
+            Change::RetireSealingKeys(_) if keys::retires_protected_wraps(self) => 2,
             _ => change.signatures_needed(self.safeguards()),
         }
     }
@@ -156,7 +160,7 @@ impl MetaState {
         if request.len() > REQUEST_BYTES_MAX {
             return Err(invalid(format!("the request has more than {REQUEST_BYTES_MAX} bytes")));
         }
-        let (number, _) = next_id(self.protection.next_change, "requests")?;
+        let (number, _) = next_id(self.protection().next_change, "requests")?;
         let (id, new) = Request::parse(wire::SignedChange { number, request, ..Default::default() })?;
         self.check_level_of(&new.change)?;
         if ChangeRequest::lapses(id) < self.cluster_time() {
@@ -165,7 +169,7 @@ impl MetaState {
                 "the request is older than 24 hours: make a new one",
             ));
         }
-        match self.requests.get(&id) {
+        match self.requests().get(&id) {
             Some(known) if known.change != new.change => Err(invalid("another request has this id")),
             Some(known) if known.signed.is_rejected => {
                 Err(invalid("the request was rejected: make a new one"))
@@ -204,10 +208,10 @@ impl MetaState {
             Change::TakeOver(take_over) => self.begin_take_over(tx, *take_over)?,
             Change::AcceptChanges(accept) => self.accept_changes(tx, accept)?,
             Change::ForgetVault(name) => self.forget_vault(tx, name)?,
-            Change::RetireSealingKeys(retire) => self.retire_sealing_keys(tx, retire)?,
-            Change::EraseTenant(erase) => self.erase_tenant(tx, erase)?,
-            Change::UndoErasure(undo) => self.undo_erasure(tx, undo)?,
-            Change::Recode(order) => self.begin_recode(tx, order)?,
+            Change::RetireSealingKeys(retire) => keys::retire_sealing_keys(self, tx, retire)?,
+            Change::EraseTenant(erase) => keys::erase_tenant(self, tx, erase)?,
+            Change::UndoErasure(undo) => keys::undo_erasure(self, tx, undo)?,
+            Change::Recode(order) => recode::begin_recode(self, tx, order)?,
             // The signed request has the id, and is applied only once.
             Change::AddMember(_)
             | Change::RemoveMember(_)

@@ -3,7 +3,7 @@
 use proto::{ClusterId, ErrorCode, Level, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
+use crate::apply::MetaState;
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::tx::Tx;
 

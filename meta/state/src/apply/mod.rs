@@ -1,34 +1,77 @@
-//! Applies one command: cluster time, the founding of the cluster, and repeated commands. The table in
-//! [`proto::commands`] names the handler of each command.
+//! The top layer: applies one command, in fixed steps. Only this layer knows all the others.
+//!
+//! | step | purpose |
+//! | --- | --- |
+//! | `begin_command` | moves cluster time, and gives the command its version |
+//! | `once` | answers a repeated command with its stored reply |
+//! | `audited` | refuses a command that needs a second operator, and writes the audit record |
+//! | `handle` | runs the handler from the table in [`proto::commands`], between the two halves of the [watch](crate::guards::watch) |
+//! | `take_notices`, `sample_tenants` | the portal follows the changes of lower layers |
+//! | `begin_feeds`, `write_feed` | the feed for vaults follows them |
+//! | [`checks`], `settle_charges` | the changed rows keep the invariants, and are charged to their tenants |
+//!
+//! If a new feature has to react to the commands of lower layers, add a step here. It can read the changed rows from the
+//! transaction, or a [`Notice`](crate::db::tx::Notice) that the lower layer leaves.
+//!
+//! The commands that reach into several layers are here, too: signed changes in [`approvals`], the kinds of `tasks`, and the
+//! `founding` of the cluster with its levels.
 
 pub(crate) mod approvals;
 pub(crate) mod founding;
 pub(crate) mod repairs;
 pub mod restored;
 pub(crate) mod subject;
+mod tasks;
 
 use env::{KvRead, StorageError};
 use proto::commands::AuditContext;
 use proto::text::quoted;
-use proto::{ErrorCode, Failure, Level, Timestamp, wire};
+use proto::{ErrorCode, Failure, Level, wire};
 use wire::command::Action;
 use wire::outcome::Outcome;
 
+use crate::checks;
 use crate::db::cost::Cost;
 use crate::db::error::{Error, Result, invalid};
 use crate::db::parse::{TIME_MS_MAX, command_id};
 use crate::db::pending::Pending;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::features::{deletion, expiry, keys, portal, profile_changes, recode, restore, undelete};
+use crate::globals::GlobalLayer;
+use crate::guards::GuardLayer;
 use crate::guards::audit::Act;
-use crate::{MetaState, checks};
+use crate::map::MapLayer;
+use crate::sites::SiteLayer;
+use crate::tenants::TenantLayer;
+use crate::versions::VersionLayer;
 
 /// Expired outcomes that each command drops. They are more than a command adds, so that outcomes never pile up.
 const DROPPED_PER_COMMAND: usize = 4;
 /// Expired outcomes that a tick drops.
 const DROPPED_PER_TICK: usize = 512;
 
+/// The part of the state that is in memory. A clone costs next to nothing.
+#[derive(Clone, Debug, Default)]
+pub struct MetaState {
+    below: SiteLayer,
+}
+
+stands_on!(MetaState, SiteLayer);
+
 impl MetaState {
+    /// Reads the state from its rows. An empty store is a cluster that is not bootstrapped yet.
+    ///
+    /// The time grows with the numbers of groups, buckets, incomplete extents and garbage rows, not with the number of objects.
+    /// Only a state from before bytes were counted by group costs more: then all extents are read once.
+    ///
+    /// # Errors
+    ///
+    /// `Corrupt` when rows do not parse or contradict each other; those of the store.
+    pub fn load(kv: &dyn KvRead) -> Result<Self, StorageError> {
+        Ok(Self { below: SiteLayer::load(kv)? })
+    }
+
     /// Carries out the command at place `index` of the log.
     ///
     /// Reads see `pending` over `kv`. Changes go to `pending`, and to memory. A refusal is an outcome as well, and changes
@@ -82,36 +125,44 @@ impl MetaState {
                 format!("the leader's clock says {} ms, beyond the year 10889", command.proposed_ms);
             return Ok((refusal(Failure::new(ErrorCode::InvalidRequest, sentence)), Cost::default()));
         }
-        let totals = self.totals.clone();
-        let proposed = self.limit_time(Timestamp::from_millis(command.proposed_ms));
-        self.totals.cluster_time_ms = self.totals.cluster_time_ms.max(proposed.as_millis());
-        self.totals.version_base = self.totals.version_base.saturating_add(u64::from(position > 0));
-        let version = index.saturating_add(self.totals.version_base);
-        let mut tx = Tx::new(kv, pending, version, self.cluster_time());
-        (tx.caller, tx.access_key, tx.lacks_room) = (command.caller, command.access_key, command.lacks_room);
-        tx.gaps = std::mem::take(&mut self.gaps).into();
-        self.keep_group_bytes(&mut tx);
-        self.sample_tenants(&mut tx, totals.cluster_time_ms)?;
-        let drops = match &command.action {
-            Some(Action::Tick(_)) => DROPPED_PER_TICK,
-            _ => DROPPED_PER_COMMAND,
-        };
+        let before = self.totals.clone();
+        let mut tx = self.begin_command(kv, index, position, command.proposed_ms, pending);
+        tx.caller = command.caller;
+        tx.access_key = command.access_key;
+        tx.lacks_room = command.lacks_room;
         if let Some(tenant) = command.action.as_ref().and_then(|action| subject::tenant(self, action)) {
             tx.payer = self.payer_named(tenant);
         }
+        let replies_to_drop = match &command.action {
+            Some(Action::Tick(_)) => DROPPED_PER_TICK,
+            _ => DROPPED_PER_COMMAND,
+        };
+
+        // The steps before the handler.
+        let began_ms = tx.now.as_millis();
+        self.keep_group_bytes(&mut tx);
+        portal::sample_tenants(self, &mut tx, before.cluster_time_ms)?;
+
         let outcome = match self.once(&mut tx, command.action) {
             Ok(result) => wire::Outcome { outcome: Some(result) },
             Err(Error::Refused(failure)) => refusal(failure),
             Err(Error::Storage(error)) => return Err(error),
         };
-        self.drop_expired(&mut tx, drops)?;
-        self.write_feed(&mut tx)?;
-        checks::check(self, &totals, &tx)?;
-        self.settle_charges(&mut tx)?;
-        if self.totals != totals {
-            tx.put(t::TOTALS, t::totals_key(), &self.totals);
+
+        // The steps in which higher layers follow the changes of lower ones.
+        if tx.now.as_millis() > began_ms {
+            // Signed clocks have moved cluster time forward, perhaps to another day.
+            portal::sample_tenants(self, &mut tx, began_ms)?;
         }
-        self.gaps = tx.gaps.take().trimmed();
+        portal::take_notices(self, &mut tx)?;
+        self.drop_expired(&mut tx, replies_to_drop)?;
+        self.begin_feeds(&mut tx, &before)?;
+        self.write_feed(&mut tx)?;
+
+        // The steps that need all changed rows.
+        checks::check(self, &before, &tx)?;
+        self.settle_charges(&mut tx)?;
+        self.end_command(&mut tx, &before);
         Ok((outcome, Cost::of(&tx)?))
     }
 
@@ -142,12 +193,7 @@ impl MetaState {
             }
             Err(_) => return result,
         };
-        tx.put(
-            t::COMMANDS,
-            t::command_key(id),
-            &wire::CommandRow { outcome: Some(outcome), payer: tx.payer },
-        );
-        self.oldest_command = Some(self.oldest_command.map_or(id, |oldest| oldest.min(id)));
+        self.store_reply(tx, id, outcome);
         result
     }
 
@@ -185,9 +231,13 @@ impl MetaState {
         done.map(|(outcome, _)| outcome)
     }
 
-    pub(crate) fn handle(&mut self, tx: &mut Tx<'_>, action: Action) -> Result<Outcome> {
+    /// Runs the handler of an action under the guards.
+    fn handle(&mut self, tx: &mut Tx<'_>, action: Action) -> Result<Outcome> {
         self.check_phase(&action)?;
-        self.watched(tx, action, |state, tx, action| proto::call_handler!(state, tx, action))
+        let watch = self.begin_watch(tx, &action)?;
+        let outcome = proto::call_handler!(self, tx, action)?;
+        self.end_watch(tx, watch)?;
+        Ok(outcome)
     }
 
     fn tick(&mut self, tx: &mut Tx<'_>, _: wire::Tick) -> Result<Outcome> {

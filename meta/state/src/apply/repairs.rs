@@ -9,14 +9,10 @@ use proto::{BucketId, Level, wire};
 use wire::Versioning;
 use wire::command::Action;
 
-use crate::MetaState;
+use crate::apply::MetaState;
 use crate::db::pending::Pending;
 use crate::db::tx::Tx;
-
-/// Whether the bucket breaks [`LockedBucket`](crate::db::invariant::Invariant::LockedBucket).
-pub(crate) fn lacks_versioning(row: &wire::BucketRow) -> bool {
-    row.lock.is_some() && row.versioning() != Versioning::Enabled
-}
+use crate::tenants::buckets::lacks_versioning;
 
 impl MetaState {
     /// The commands that repair buckets at level 3. A frozen tenant takes them only after its thaw.
@@ -24,7 +20,7 @@ impl MetaState {
         if self.level() != Level::RECOVERY {
             return Vec::new();
         }
-        let rows = self.buckets.values().filter(|row| lacks_versioning(row) && row.clearing.is_none());
+        let rows = self.bucket_rows().values().filter(|row| lacks_versioning(row) && row.clearing.is_none());
         rows.filter_map(|row| self.names_of(BucketId(row.id)))
             .filter(|(tenant, _)| !self.is_frozen(tenant))
             .map(|(tenant, bucket)| {
@@ -55,8 +51,9 @@ impl MetaState {
 
     pub(crate) fn repair_buckets(&mut self, tx: &mut Tx<'_>) -> Result<(), StorageError> {
         let ids: Vec<u32> =
-            self.buckets.values().filter(|row| lacks_versioning(row)).map(|row| row.id).collect();
-        ids.into_iter()
-            .try_for_each(|id| self.count(tx, BucketId(id), |row| row.set_versioning(Versioning::Enabled)))
+            self.bucket_rows().values().filter(|row| lacks_versioning(row)).map(|row| row.id).collect();
+        ids.into_iter().try_for_each(|id| {
+            self.change_bucket(tx, BucketId(id), |row| row.set_versioning(Versioning::Enabled))
+        })
     }
 }

@@ -7,10 +7,11 @@ use env::{KvRead, StorageError};
 use proto::limits::{ORPHANS_KEPT_MS, VERSIONS_PER_MS_MAX};
 use proto::{BucketId, Level, Timestamp, wire};
 
-use crate::MetaState;
+use crate::apply::MetaState;
 use crate::db::pending::Pending;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, for_each_row};
+use crate::features::portal;
 use crate::guards::audit::Act;
 
 impl MetaState {
@@ -33,12 +34,12 @@ impl MetaState {
         let leap = |number: u64| number.saturating_add(1).max(now.as_millis());
         let mut tx = Tx::new(kv, &mut pending, index, self.cluster_time());
         // Each node registers again, and learns the ids of its disks.
-        for node in self.map.nodes().values() {
+        for node in self.map().nodes().values() {
             let row = wire::Node { incarnation: leap(node.incarnation.0), ..node.into() };
             tx.put(t::NODES, t::number_key(row.id), &row);
         }
         // No put commits shards that it wrote under a lost map.
-        for group in self.map.groups().values() {
+        for group in self.map().groups().values() {
             let mut row = wire::Group { epoch: leap(group.epoch.0), ..group.into() };
             row.slots.iter_mut().for_each(|slot| slot.since_epoch = row.epoch);
             tx.put(t::GROUPS, t::number_key(row.id), &row);
@@ -60,10 +61,11 @@ impl MetaState {
         for tenant in removed {
             self.forget_access_keys(&mut tx, tenant);
             // The certificates of a later tenant of this name end, too.
-            self.end_credentials(&mut tx, tenant, now)?;
+            self.end_credentials(&mut tx, tenant, now);
             let text = format!("tenant {tenant} was removed since, so its credentials end");
             self.record(&mut tx, None, Act::new("restore-metadata", text))?;
         }
+        portal::take_notices(&self, &mut tx)?;
         tx.put(t::TOTALS, t::totals_key(), &self.totals);
         self.settle_charges(&mut tx)?;
         Ok(pending)
@@ -96,7 +98,7 @@ pub fn census(state: &MetaState, kv: &dyn KvRead, sample: u64) -> Result<Census,
     for_each_row(kv, t::OBJECTS, t::whole_table(), |key, value| {
         let row: wire::ObjectRow = decode(t::OBJECTS, value)?;
         let id = BucketId(t::number_of(&key)?);
-        let is_named = state.buckets.get(&id).is_some_and(|bucket| bucket.clearing.is_none());
+        let is_named = state.bucket_rows().get(&id).is_some_and(|bucket| bucket.clearing.is_none());
         if is_named
             && stride.is_some_and(|stride| census.objects.is_multiple_of(stride))
             && let Some((tenant, bucket)) = state.names_of(id)

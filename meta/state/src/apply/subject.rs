@@ -8,7 +8,7 @@ use proto::text::quoted;
 use proto::{BucketId, TaskId, wire};
 use wire::command::Action;
 
-use crate::MetaState;
+use crate::apply::MetaState;
 use crate::db::parse::shortened;
 
 /// A command and the data that it concerns. Names that the command does not have are empty.
@@ -78,7 +78,7 @@ fn place<'a>(state: &'a MetaState, action: &'a Action) -> Option<(&'a str, &'a s
         }
         Action::Clear(wire::Clear { task, .. })
         | Action::ContinueRestore(wire::ContinueRestore { task, .. }) => {
-            state.tasks.get(TaskId(*task)).map(|task| (task.tenant.as_str(), task.bucket.as_str()))
+            state.tasks().get(TaskId(*task)).map(|task| (task.tenant.as_str(), task.bucket.as_str()))
         }
         Action::Purge(wire::Purge { tenants, .. }) if tenants.len() == 1 => Some((&tenants[0], "")),
         Action::Expire(expire) => state.names_of(BucketId(expire.bucket)),

@@ -12,13 +12,13 @@ use bytes::Bytes;
 use env::StorageError;
 use proto::{BucketId, ExtentId, GroupId, wire};
 
-use crate::MetaState;
 use crate::checks::rows;
 use crate::db::invariant::Invariant;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
 use crate::map::extents::extent_id;
 use crate::map::forwarding::old_of;
+use crate::sites::SiteLayer;
 
 /// The changes of a bucket's counters by its rows. They are negative when the bucket loses rows.
 #[derive(Debug, Default, PartialEq)]
@@ -55,7 +55,7 @@ fn sides<M>(before: Option<M>, after: Option<M>) -> impl Iterator<Item = (i128, 
 }
 
 /// Checks all changed rows, and that both sides of the books agree.
-pub(super) fn check(state: &MetaState, before: &wire::Totals, tx: &Tx<'_>) -> Result<(), StorageError> {
+pub(super) fn check(state: &SiteLayer, before: &wire::Totals, tx: &Tx<'_>) -> Result<(), StorageError> {
     let mut books = Books::default();
     books.enter_objects(state, tx)?;
     books.enter_parts(tx)?;
@@ -70,7 +70,7 @@ pub(super) fn check(state: &MetaState, before: &wire::Totals, tx: &Tx<'_>) -> Re
 }
 
 impl Books {
-    fn enter_objects(&mut self, state: &MetaState, tx: &Tx<'_>) -> Result<(), StorageError> {
+    fn enter_objects(&mut self, state: &SiteLayer, tx: &Tx<'_>) -> Result<(), StorageError> {
         for table in [t::OBJECTS, t::VERSIONS, t::DELETED, t::COPIES, t::ARRIVALS] {
             tx.for_each_change(table, |key, before: Option<wire::ObjectRow>, after| {
                 if let Some(row) = &after {
@@ -163,7 +163,7 @@ impl Books {
         Ok(())
     }
 
-    fn enter_extents(&mut self, state: &MetaState, tx: &Tx<'_>) -> Result<(), StorageError> {
+    fn enter_extents(&mut self, state: &SiteLayer, tx: &Tx<'_>) -> Result<(), StorageError> {
         tx.for_each_change(t::EXTENTS, |key, before: Option<wire::ExtentRow>, after| {
             rows::check_extent(state, tx, key, before.as_ref(), after.as_ref())?;
             let bytes = self.extents.entry(t::extent_of(key)?).or_default();
@@ -177,7 +177,7 @@ impl Books {
         })
     }
 
-    fn enter_garbage(&mut self, state: &MetaState, tx: &Tx<'_>) -> Result<(), StorageError> {
+    fn enter_garbage(&mut self, state: &SiteLayer, tx: &Tx<'_>) -> Result<(), StorageError> {
         tx.for_each_change(t::GARBAGE, |key, before: Option<wire::GarbageRow>, after| {
             if let Some(row) = &after {
                 rows::check_garbage(state, tx, key, before.as_ref(), row)?;
@@ -202,7 +202,7 @@ impl Books {
     }
 
     /// Checks the counters of the changed buckets. A removed bucket has no counters any more.
-    fn settle_buckets(&mut self, state: &MetaState, tx: &Tx<'_>) -> Result<(), StorageError> {
+    fn settle_buckets(&mut self, state: &SiteLayer, tx: &Tx<'_>) -> Result<(), StorageError> {
         let (mut parts_before, mut parts_after) = (0_u64, 0_u64);
         tx.for_each_change(t::BUCKETS, |key, before: Option<wire::BucketRow>, after| {
             let id = BucketId(t::number_of(key)?);

@@ -1,13 +1,14 @@
 //! The invariants of the state, checked before the changes of a command are written.
 //!
 //! [`check`] reads only the rows that a command has changed, as they were before and as they are now. Its cost grows with the
-//! command, never with the cluster. `MetaState::put_group` checks the changes of groups when they are made.
+//! command, never with the cluster. `MapLayer::put_group` checks the changes of groups when they are made.
 //!
 //! A command that would break an invariant is a bug, or has met a damaged store. Nothing of it is written. The leader finds that in
 //! the [trial](meta::raft::trial), and does not propose the command. The message has the number of the invariant and the values.
 //! `docs/invariants.md` explains each number.
 //!
-//! [`verify`] checks the same invariants from all rows, for tests and the simulator.
+//! [`verify`] checks the same invariants from all rows, for tests and the simulator. [`snapshot`] checks that commands could have led
+//! from a server's own state to a snapshot of its leader.
 
 mod books;
 mod rows;
@@ -20,16 +21,16 @@ pub(crate) mod verify_sites;
 use env::StorageError;
 use proto::{Level, wire};
 
-use crate::MetaState;
 use crate::db::invariant::Invariant;
 use crate::db::tx::Tx;
+use crate::sites::SiteLayer;
 
 /// Checks the changes of a command. `before` are the totals before the command.
 ///
 /// # Errors
 ///
 /// The first invariant that does not hold; those of the store.
-pub(crate) fn check(state: &MetaState, before: &wire::Totals, tx: &Tx<'_>) -> Result<(), StorageError> {
+pub(crate) fn check(state: &SiteLayer, before: &wire::Totals, tx: &Tx<'_>) -> Result<(), StorageError> {
     let cluster_time_ms = state.totals.cluster_time_ms;
     if state.protection().returned.as_ref().is_some_and(|returned| returned.time_ms == cluster_time_ms) {
         check_progress(&wire::Totals { cluster_time_ms, ..before.clone() }, &state.totals)?;

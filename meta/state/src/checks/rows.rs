@@ -5,14 +5,14 @@ use env::{KvRead, Order, StorageError};
 use placement::Slot;
 use proto::{BucketId, DiskId, Level, wire};
 
-use crate::MetaState;
-use crate::apply::repairs::lacks_versioning;
 use crate::db::error::corrupt;
 use crate::db::invariant::Invariant;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
 use crate::map::extents::bytes_of;
 use crate::map::wrong_map;
+use crate::sites::SiteLayer;
+use crate::tenants::buckets::lacks_versioning;
 
 /// Checks the size of an object, an older version or a marker.
 pub(super) fn check_object(tx: &Tx<'_>, key: &Bytes, row: &wire::ObjectRow) -> Result<(), StorageError> {
@@ -29,12 +29,12 @@ pub(super) fn check_object(tx: &Tx<'_>, key: &Bytes, row: &wire::ObjectRow) -> R
 }
 
 /// Checks that a version with a lock is in a bucket with object lock.
-pub(super) fn check_lock(state: &MetaState, key: &Bytes, row: &wire::ObjectRow) -> Result<(), StorageError> {
+pub(super) fn check_lock(state: &SiteLayer, key: &Bytes, row: &wire::ObjectRow) -> Result<(), StorageError> {
     if row.lock() == wire::Lock::default() || state.level() < Level::SOUND_RESTORES {
         return Ok(());
     }
     let bucket = BucketId(t::number_of(key)?);
-    if state.buckets.get(&bucket).is_some_and(|bucket| bucket.lock.is_some()) {
+    if state.bucket_rows().get(&bucket).is_some_and(|bucket| bucket.lock.is_some()) {
         return Ok(());
     }
     let values = format_args!("version {} has a lock, and bucket {bucket} has no object lock", row.version);
@@ -43,7 +43,7 @@ pub(super) fn check_lock(state: &MetaState, key: &Bytes, row: &wire::ObjectRow) 
 
 /// Checks the object lock of a bucket that a command has added or changed.
 pub(super) fn check_bucket(
-    state: &MetaState,
+    state: &SiteLayer,
     before: &wire::BucketRow,
     after: &wire::BucketRow,
 ) -> Result<(), StorageError> {
@@ -93,7 +93,7 @@ fn check_size(found: u64, size: u64, name: impl Fn() -> String) -> Result<(), St
 
 /// Checks an extent that a command has added, changed or removed.
 pub(super) fn check_extent(
-    state: &MetaState,
+    state: &SiteLayer,
     tx: &Tx<'_>,
     key: &Bytes,
     before: Option<&wire::ExtentRow>,
@@ -108,8 +108,8 @@ pub(super) fn check_extent(
         }
         return Err(Invariant::ExtentGarbage.broken(format_args!("{name} is neither in use nor garbage")));
     };
-    let group = state.map.groups().get(&id);
-    let profile = group.and_then(|group| state.map.profiles().get(&group.profile));
+    let group = state.map().groups().get(&id);
+    let profile = group.and_then(|group| state.map().profiles().get(&group.profile));
     let profile = profile.ok_or_else(|| corrupt(format!("{name}: the group or its profile is unknown")))?;
     let (missing, all) = (row.missing, profile.all_slots());
     if missing & !all != 0 {
@@ -138,7 +138,7 @@ pub(super) fn check_extent(
 
 /// Checks the slots that disks are told to drop. Earlier entries are only ever removed, so only new ones are checked.
 pub(super) fn check_garbage(
-    state: &MetaState,
+    state: &SiteLayer,
     tx: &Tx<'_>,
     key: &Bytes,
     before: Option<&wire::GarbageRow>,
@@ -152,7 +152,7 @@ pub(super) fn check_garbage(
         }
         return Ok(());
     }
-    let group = state.map.groups().get(&id);
+    let group = state.map().groups().get(&id);
     let group = group.ok_or_else(|| corrupt(format!("there is garbage of the unknown group {id}")))?;
     let known = before.map_or(&[][..], |before| &before.slots);
     for entry in after.slots.iter().filter(|entry| !known.contains(entry)) {

@@ -10,6 +10,7 @@ use proto::{Epoch, GroupId};
 use wire::command::Action;
 
 use super::*;
+use crate::MetaState;
 use crate::db::error::corrupt;
 use crate::db::pending::Pending;
 use crate::db::tables as t;
@@ -305,7 +306,7 @@ fn damaged_rows_stop_the_server() {
     assert_names(&deletes(damaged), Invariant::ExtentOwner);
 
     let mut damaged = cluster();
-    damaged.state.usage.clear();
+    damaged.state.forge_usage().clear();
     assert_names(&deletes(damaged), Invariant::Counters);
 }
 

@@ -7,14 +7,14 @@ use env::{KvRead, Order, StorageError};
 use placement::{AdminState, check_group};
 use proto::{BucketId, ExtentId, GroupId, Level, TenantId, wire};
 
-use crate::MetaState;
-use crate::apply::repairs::lacks_versioning;
 use crate::db::error::corrupt;
 use crate::db::invariant::Invariant;
 use crate::db::tables as t;
 use crate::db::tx::{decode, for_each_row, row};
 use crate::map::extents::{bytes_of, extent_id};
 use crate::map::swaps::{all_evidence, evidence_key, uses_key};
+use crate::sites::SiteLayer;
+use crate::tenants::buckets::lacks_versioning;
 use crate::tenants::charges;
 use crate::versions::deleted::{deleted_row_bytes, row_bytes};
 use crate::versions::uploads::PartCounts;
@@ -25,9 +25,9 @@ use crate::versions::uploads::PartCounts;
 /// # Errors
 ///
 /// Those of the store, and `Corrupt` when rows do not parse.
-pub fn verify(state: &MetaState, kv: &dyn KvRead) -> Result<Vec<String>, StorageError> {
+pub fn verify(state: &SiteLayer, kv: &dyn KvRead) -> Result<Vec<String>, StorageError> {
     let mut check = Check { state, wrong: Vec::new(), locks: BTreeMap::new() };
-    check.memory(&MetaState::load(kv)?);
+    check.memory(&SiteLayer::load(kv)?);
     check.groups();
     check.duties();
     let mut claims = Claims::new();
@@ -41,8 +41,8 @@ pub fn verify(state: &MetaState, kv: &dyn KvRead) -> Result<Vec<String>, Storage
     check.forwardings(kv, &mut claims)?;
     check.extents(kv, claims)?;
     check.garbage(kv)?;
-    check.expect(|| "the charges of the tenants".into(), &*state.accounts, &charges::recount(kv)?);
-    for (table, gap) in state.gaps.ranges() {
+    check.expect(|| "the charges of the tenants".into(), state.accounts(), &charges::recount(kv)?);
+    for (table, gap) in state.gaps().ranges() {
         check.expect(
             || format!("rows in a gap of {table}"),
             kv.scan(table, &gap, Order::Ascending, 1)?,
@@ -79,7 +79,7 @@ struct Counted {
 }
 
 struct Check<'a> {
-    state: &'a MetaState,
+    state: &'a SiteLayer,
     wrong: Vec<String>,
     /// The sums over the locks of each bucket that has a version with a lock.
     locks: BTreeMap<BucketId, wire::BucketLock>,
@@ -104,39 +104,39 @@ impl Check<'_> {
     }
 
     /// Memory has the same content as a state that is loaded from the rows.
-    fn memory(&mut self, loaded: &MetaState) {
+    fn memory(&mut self, loaded: &SiteLayer) {
         let state = self.state;
         self.expect(|| "totals".into(), &state.totals, &loaded.totals);
-        self.expect(|| "accounts".into(), &state.accounts, &loaded.accounts);
-        self.expect(|| "tenants".into(), &state.tenants, &loaded.tenants);
-        self.expect(|| "access keys".into(), &state.access_keys, &loaded.access_keys);
-        for key in state.access_keys.values() {
-            let known = state.tenants.contains_key(&key.tenant);
+        self.expect(|| "accounts".into(), state.accounts(), loaded.accounts());
+        self.expect(|| "tenants".into(), state.tenant_rows(), loaded.tenant_rows());
+        self.expect(|| "access keys".into(), state.access_key_rows(), loaded.access_key_rows());
+        for key in state.access_key_rows().values() {
+            let known = state.tenant_rows().contains_key(&key.tenant);
             self.expect(|| format!("tenant {} of access key {}", key.tenant, key.id), known, true);
         }
-        self.expect(|| "buckets".into(), &state.buckets, &loaded.buckets);
-        self.expect(|| "usage of tenants".into(), &state.usage, &loaded.usage);
-        self.expect(|| "bucket names".into(), &state.bucket_ids, &loaded.bucket_ids);
-        self.expect(|| "index of work".into(), &state.work, &loaded.work);
-        self.expect(|| "protection".into(), &state.protection, &loaded.protection);
-        self.expect(|| "signed changes".into(), &state.requests, &loaded.requests);
-        self.expect(|| "ledgers".into(), &state.ledgers, &loaded.ledgers);
-        self.expect(|| "sites".into(), &state.sites, &loaded.sites);
-        self.expect(|| "keys".into(), &state.keys, &loaded.keys);
-        self.expect(|| "upkeep".into(), &state.upkeep, &loaded.upkeep);
-        self.expect(|| "revocations".into(), &state.revoked, &loaded.revoked);
-        self.expect(|| "tasks".into(), &state.tasks, &loaded.tasks);
-        self.expect(|| "bytes by group".into(), &state.group_bytes, &loaded.group_bytes);
-        self.expect(|| "replaced bytes".into(), &state.replaced_bytes, &loaded.replaced_bytes);
+        self.expect(|| "buckets".into(), state.bucket_rows(), loaded.bucket_rows());
+        self.expect(|| "usage of tenants".into(), state.usage_by_tenant(), loaded.usage_by_tenant());
+        self.expect(|| "bucket names".into(), state.bucket_ids(), loaded.bucket_ids());
+        self.expect(|| "index of work".into(), state.work(), loaded.work());
+        self.expect(|| "protection".into(), state.protection(), loaded.protection());
+        self.expect(|| "signed changes".into(), state.requests(), loaded.requests());
+        self.expect(|| "ledgers".into(), state.ledger_rows(), loaded.ledger_rows());
+        self.expect(|| "sites".into(), state.site_rows(), loaded.site_rows());
+        self.expect(|| "keys".into(), state.key_rows(), loaded.key_rows());
+        self.expect(|| "upkeep".into(), state.upkeep(), loaded.upkeep());
+        self.expect(|| "revocations".into(), state.revoked(), loaded.revoked());
+        self.expect(|| "tasks".into(), state.tasks(), loaded.tasks());
+        self.expect(|| "bytes by group".into(), state.all_group_bytes(), loaded.all_group_bytes());
+        self.expect(|| "replaced bytes".into(), state.replaced_bytes(), loaded.replaced_bytes());
         let maps = [state, loaded].map(|state| wire::Map::from(state.map()));
         self.expect(|| "map".into(), &maps[0], &maps[1]);
-        let oldest = loaded.oldest_upload;
-        if oldest.is_some() && state.oldest_upload.is_none_or(|known| Some(known) > oldest) {
-            self.wrong.push(format!("oldest upload: {:?}, the rows have {oldest:?}", state.oldest_upload));
+        let oldest = loaded.oldest_upload();
+        if oldest.is_some() && state.oldest_upload().is_none_or(|known| Some(known) > oldest) {
+            self.wrong.push(format!("oldest upload: {:?}, the rows have {oldest:?}", state.oldest_upload()));
         }
-        let first = loaded.oldest_command;
-        if first.is_some() && state.oldest_command.is_none_or(|oldest| Some(oldest) > first) {
-            self.wrong.push(format!("oldest command: {:?}, the rows have {first:?}", state.oldest_command));
+        let first = loaded.oldest_command();
+        if first.is_some() && state.oldest_command().is_none_or(|oldest| Some(oldest) > first) {
+            self.wrong.push(format!("oldest command: {:?}, the rows have {first:?}", state.oldest_command()));
         }
     }
 
@@ -158,7 +158,7 @@ impl Check<'_> {
             if disk.duty == AdminState::Retired {
                 self.expect(|| format!("groups of retired disk {}", disk.id), groups, 0);
             }
-            let task = self.state.tasks.of_disk(disk.id);
+            let task = self.state.tasks().of_disk(disk.id);
             self.expect(
                 || format!("disk {} in service, and emptied by a task", disk.id),
                 disk.duty == AdminState::InService && task.is_some(),
@@ -350,7 +350,7 @@ impl Check<'_> {
         })?;
         self.expect(|| "open uploads".into(), &listed, &open);
         for (bucket, _) in open.values() {
-            let known = self.state.buckets.contains_key(bucket);
+            let known = self.state.bucket_rows().contains_key(bucket);
             self.expect(|| format!("bucket {bucket} of an upload"), known, true);
         }
         for_each_row(kv, t::PARTS, t::whole_table(), |key, value| {
@@ -444,7 +444,7 @@ impl Check<'_> {
         mut counted: BTreeMap<BucketId, Counted>,
     ) -> Result<(), StorageError> {
         let (mut objects, mut bytes) = (0_u64, 0_u64);
-        for (id, bucket) in self.state.buckets.iter() {
+        for (id, bucket) in self.state.bucket_rows().iter() {
             let found = counted.remove(id).unwrap_or_default();
             let counts = Counted {
                 objects: bucket.objects,
@@ -460,7 +460,7 @@ impl Check<'_> {
             objects = objects.saturating_add(found.objects);
             bytes = bytes.saturating_add(found.bytes);
             let known = bucket.clearing.is_some()
-                || self.state.tenants.values().any(|tenant| tenant.id == bucket.tenant);
+                || self.state.tenant_rows().values().any(|tenant| tenant.id == bucket.tenant);
             self.expect(|| format!("tenant {} of bucket {id}", TenantId(bucket.tenant)), known, true);
         }
         self.expect(|| "buckets without a row".into(), counted.len(), 0);
@@ -468,10 +468,15 @@ impl Check<'_> {
             let bytes = value.len() as u64;
             decode::<wire::BucketSettings>(t::BUCKET_SETTINGS, value)?;
             let id = BucketId(t::number_of(&key)?);
-            if let Some(bucket) = self.state.buckets.get(&id).filter(|bucket| bucket.settings_bytes > 0) {
+            if let Some(bucket) = self.state.bucket_rows().get(&id).filter(|bucket| bucket.settings_bytes > 0)
+            {
                 self.expect(|| format!("bytes of the settings of bucket {id}"), bucket.settings_bytes, bytes);
             }
-            self.expect(|| format!("bucket {id} of settings"), self.state.buckets.contains_key(&id), true);
+            self.expect(
+                || format!("bucket {id} of settings"),
+                self.state.bucket_rows().contains_key(&id),
+                true,
+            );
             Ok(())
         })?;
         let totals = self.state.totals();
@@ -482,7 +487,7 @@ impl Check<'_> {
 
     /// A bucket knows the locks of its versions, since that keeps it from being deleted. Object lock needs versioning.
     fn locks(&mut self) {
-        for (id, bucket) in self.state.buckets.iter() {
+        for (id, bucket) in self.state.bucket_rows().iter() {
             if let Some(sums) = self.locks.remove(id) {
                 let covers = |lock: wire::BucketLock| {
                     lock.holds >= sums.holds && lock.retained_until_ms >= sums.retained_until_ms
@@ -560,7 +565,7 @@ impl Check<'_> {
         }
         self.expect(
             || "bytes of kept old extents".into(),
-            &self.state.replaced_bytes,
+            self.state.replaced_bytes(),
             &replaced.into_iter().collect(),
         );
         for (batch, rows) in &uses {
@@ -613,7 +618,7 @@ impl Check<'_> {
         self.expect(
             || "bytes of extents by group".into(),
             &bytes.into_iter().collect(),
-            &self.state.group_bytes,
+            self.state.all_group_bytes(),
         );
         self.expect_held(
             Invariant::ExtentOwner,

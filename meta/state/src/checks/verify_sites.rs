@@ -7,17 +7,16 @@ use proto::BucketId;
 use proto::digest::Digest;
 use proto::wire::{ObjectRow, Point};
 
-use crate::MetaState;
 use crate::db::tables as t;
 use crate::db::tx::{decode, for_each_row, row};
 use crate::sites::feed::is_summed;
-use crate::sites::keys;
 use crate::sites::rows::to_copy;
+use crate::sites::{SiteLayer, keys};
 
 /// Each discrepancy is a sentence.
-pub(crate) fn verify(state: &MetaState, kv: &dyn KvRead) -> Result<Vec<String>, StorageError> {
+pub(crate) fn verify(state: &SiteLayer, kv: &dyn KvRead) -> Result<Vec<String>, StorageError> {
     let mut wrong = Vec::new();
-    for (BucketId(id), bucket) in state.buckets.iter().filter(|(_, bucket)| bucket.clearing.is_none()) {
+    for (BucketId(id), bucket) in state.bucket_rows().iter().filter(|(_, bucket)| bucket.clearing.is_none()) {
         let Some(feed) = &bucket.feed else { continue };
         let mut sum = Digest::default();
         for (table, object_of) in
@@ -35,7 +34,7 @@ pub(crate) fn verify(state: &MetaState, kv: &dyn KvRead) -> Result<Vec<String>, 
             (sum.to_wire() != feed.digest).then(|| format!("bucket {id} has another digest than its rows")),
         );
     }
-    for (of, head) in state.sites.heads.iter() {
+    for (of, head) in state.site_rows().heads.iter() {
         // The change of the digest from each point to the next.
         let mut steps = BTreeMap::<u64, Digest>::new();
         for_each_row(kv, t::COPIES, keys::copies_after(of, None), |key, value| {

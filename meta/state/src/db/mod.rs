@@ -1,4 +1,7 @@
-//! Storage of the state: its tables, typed transactions over them, and the containers for the part in memory.
+//! The lowest layer: tables, transactions and errors. It knows the form of keys and rows, but none of their rules.
+//!
+//! A command reads and writes through a [`Tx`](tx::Tx). Its changes wait in a [`Pending`](pending::Pending) until the caller writes
+//! them, so a command that fails leaves the store as it was. [`tables`] has the keys of all tables.
 
 pub(crate) mod cost;
 pub(crate) mod cow;

@@ -1,4 +1,4 @@
-//! Parses the fields of commands, once.
+//! Parses the fields of commands, once, and makes the ids and short texts that rows store.
 
 use std::time::Duration;
 

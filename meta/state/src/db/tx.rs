@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, Row, StorageError, Table};
 use proto::prost::Message;
-use proto::{InvalidInput, Timestamp, Version, wire};
+use proto::{CommandId, InvalidInput, Timestamp, Version, wire};
 
 use crate::db::error::{Result, corrupt};
 use crate::db::gaps::{Gaps, SkippingView};
@@ -36,6 +36,8 @@ pub(crate) struct Tx<'a> {
     /// The leader has found that the command's tenant has too many deleted bytes.
     pub(crate) lacks_room: bool,
     pub(crate) tally: Tally,
+    /// The notices that the command has left so far, in their order.
+    pub(crate) notices: Vec<Notice>,
     /// The number of contents that the command has made.
     pub(crate) contents: u64,
     /// The work of the command so far, in extents. It decides where a batch ends, so it may change only with a new level.
@@ -60,6 +62,15 @@ pub(crate) struct Change<'a> {
     pub(crate) after: Option<&'a Bytes>,
 }
 
+/// A fact that matters to a layer above the one that has caused it. A layer cannot call upwards, so it leaves a notice in the
+/// transaction, and a later step of [`apply`](crate::apply) delivers it.
+pub(crate) enum Notice {
+    /// A program or an operator has changed a tenant. Its members see that in the portal.
+    Changed { tenant: String, event: wire::Event },
+    /// A tenant is removed or erased. Nobody may enter the portal with its memberships any more.
+    MembersEnd { tenant: String },
+}
+
 impl<'a> Tx<'a> {
     /// Only the state machine makes transactions, so no other code can call a handler.
     pub(crate) fn new(kv: &'a dyn KvRead, pending: &'a mut Pending, index: u64, now: Timestamp) -> Self {
@@ -75,6 +86,7 @@ impl<'a> Tx<'a> {
             person: String::new(),
             lacks_room: false,
             tally: Tally::default(),
+            notices: Vec::new(),
             contents: 0,
             work: 0,
             extension: None,
@@ -259,4 +271,10 @@ pub(crate) struct Tally {
     pub(crate) tags: u64,
     pub(crate) acls: u64,
     pub(crate) locks: u64,
+}
+
+/// The first id in a table whose keys are the ids of commands. These ids begin with their time.
+pub(crate) fn oldest_id(kv: &dyn KvRead, table: Table) -> Result<Option<CommandId>, StorageError> {
+    let first = kv.scan(table, &t::whole_table(), Order::Ascending, 1)?;
+    first.first().map(|(key, _)| t::command_of(key)).transpose()
 }

@@ -11,11 +11,11 @@ use placement::{Group, Legalize, StopCheck, legalize};
 use proto::wire::{self, TaskState};
 use proto::{DiskId, GroupId, NodeId, ProfileId};
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::features::open_put::stays_open;
 use crate::features::status::missing_of;
 use crate::map::tasks;
+use crate::sites::SiteLayer;
 
 /// Disks that a message names. Of further disks it gives only the number.
 const NAMED_MAX: usize = 5;
@@ -37,7 +37,7 @@ pub struct ReportedDisks {
 ///
 /// Those of the store.
 pub fn obstacles(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     stopped: &BTreeSet<NodeId>,
     heard: &ReportedDisks,
@@ -63,7 +63,7 @@ pub fn obstacles(
 }
 
 /// While slots move, their places in a moment are not known.
-fn about_to_move(state: &MetaState) -> Option<String> {
+fn about_to_move(state: &SiteLayer) -> Option<String> {
     let moves = |task: &&wire::Task| task.state() == TaskState::Running && task.kind().moves_slots();
     if let Some(task) = state.tasks().active().find(moves) {
         let (what, id) = (tasks::describe(task), task.id);
@@ -100,7 +100,7 @@ impl Unreadable {
 }
 
 fn unreadable(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     now: &StopCheck<'_>,
     then: &StopCheck<'_>,
@@ -123,7 +123,7 @@ fn unreadable(
     Ok(now.into_iter().chain(then).collect())
 }
 
-fn unwritable(state: &MetaState, now: &StopCheck<'_>, then: &StopCheck<'_>) -> Vec<String> {
+fn unwritable(state: &SiteLayer, now: &StopCheck<'_>, then: &StopCheck<'_>) -> Vec<String> {
     let profiles = state.map().profiles();
     let used: BTreeSet<ProfileId> = state.used_profiles();
     let small = used.iter().filter_map(|profile| Some(profiles.get(profile)?.small()?.profile));
@@ -143,7 +143,7 @@ fn unwritable(state: &MetaState, now: &StopCheck<'_>, then: &StopCheck<'_>) -> V
 
 /// Disks that are not to be stopped, but cannot be relied on either.
 fn not_counted_on(
-    state: &MetaState,
+    state: &SiteLayer,
     stopped: &BTreeSet<NodeId>,
     serving: &BTreeSet<DiskId>,
 ) -> Option<String> {

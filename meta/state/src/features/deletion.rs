@@ -10,15 +10,14 @@ use proto::{BucketId, TaskId, TenantId, wire};
 use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::pages::CHUNK_MAX;
 use crate::db::parse::next_id;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
 use crate::globals::bounds::{EXTENTS_PER_COMMAND, work_of};
+use crate::guards::GuardLayer;
 use crate::map::tasks::Ending;
-use crate::tenants::row_of;
 
 /// The numbers of rows that a command has deleted.
 #[derive(Default)]
@@ -28,131 +27,129 @@ struct Deleted {
     extents: usize,
 }
 
-impl MetaState {
-    /// Commands that continue the running deletions of buckets.
-    pub fn deletions(&self) -> Vec<wire::Clear> {
-        let is_running = |task: &&wire::Task| task.state() == TaskState::Running && task.kind().is_deletion();
-        let ready = self.tasks.active().filter(is_running).filter(|task| !self.waits_for_locks(task.id));
-        ready.map(|task| wire::Clear { task: task.id }).collect()
-    }
+/// Commands that continue the running deletions of buckets.
+pub fn deletions(state: &GuardLayer) -> Vec<wire::Clear> {
+    let is_running = |task: &&wire::Task| task.state() == TaskState::Running && task.kind().is_deletion();
+    let ready = state.tasks().active().filter(is_running).filter(|task| !waits_for_locks(state, task.id));
+    ready.map(|task| wire::Clear { task: task.id }).collect()
+}
 
-    /// Retentions that had ended when a deletion began apply again if cluster time goes back.
-    fn waits_for_locks(&self, task: u32) -> bool {
-        let is_meant = |row: &&wire::BucketRow| row.clearing.as_ref().is_some_and(|it| it.task == task);
-        self.buckets.values().filter(is_meant).any(|row| self.check_unlocked(row).is_err())
-    }
+/// Retentions that had ended when a deletion began apply again if cluster time goes back.
+fn waits_for_locks(state: &GuardLayer, task: u32) -> bool {
+    let is_meant = |row: &&wire::BucketRow| row.clearing.as_ref().is_some_and(|it| it.task == task);
+    state.bucket_rows().values().filter(is_meant).any(|row| state.check_unlocked(row).is_err())
+}
 
-    /// The buckets that a task would delete, and the number and bytes of their versions.
-    ///
-    /// # Errors
-    ///
-    /// When the tenant or the bucket does not exist, or a bucket may have locked versions.
-    pub fn plan_deletion(&self, begin: &wire::BeginTask) -> Result<(Vec<BucketId>, u64, u64)> {
-        let rows: Vec<&wire::BucketRow> = if begin.kind() == TaskKind::DeleteTenant {
-            self.buckets_of(TenantId(self.tenant(&begin.tenant)?.id)).collect()
+/// The buckets that a task would delete, and the number and bytes of their versions.
+///
+/// # Errors
+///
+/// When the tenant or the bucket does not exist, or a bucket may have locked versions.
+pub fn plan_deletion(state: &GuardLayer, begin: &wire::BeginTask) -> Result<(Vec<BucketId>, u64, u64)> {
+    let rows: Vec<&wire::BucketRow> = if begin.kind() == TaskKind::DeleteTenant {
+        state.buckets_of(TenantId(state.tenant(&begin.tenant)?.id)).collect()
+    } else {
+        vec![state.bucket(&begin.tenant, &begin.bucket)?]
+    };
+    rows.iter().try_for_each(|row| state.check_unlocked(row))?;
+    let versions = rows.iter().map(|row| row.objects.saturating_add(row.older_versions)).sum();
+    let bytes = rows.iter().map(|row| row.bytes.saturating_add(row.older_bytes)).sum();
+    Ok((rows.into_iter().map(|row| BucketId(row.id)).collect(), versions, bytes))
+}
+
+pub(crate) fn begin_deletion(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    begin: &wire::BeginTask,
+) -> Result<Outcome> {
+    let (buckets, versions, bytes) = plan_deletion(state, begin)?;
+    let (id, next) = next_id(state.totals.next_task, "tasks")?;
+    for bucket in buckets {
+        state.take_name_of_bucket(tx, bucket, id)?;
+    }
+    if begin.kind() == TaskKind::DeleteTenant {
+        state.forget_tenant(tx, &begin.tenant)?;
+    }
+    let task = wire::Task {
+        id,
+        kind: begin.kind,
+        state: TaskState::Running.into(),
+        created_ms: tx.now.as_millis(),
+        slots_total: versions,
+        bytes_total: bytes,
+        tenant: begin.tenant.clone(),
+        bucket: begin.bucket.clone(),
+        ..Default::default()
+    };
+    state.totals.next_task = next;
+    state.put_task(tx, task.clone());
+    Ok(Outcome::Task(task))
+}
+
+/// Deletes some rows of a task's buckets. The task ends when no row is left.
+pub(crate) fn continue_deletion(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    clear: wire::Clear,
+) -> Result<Outcome> {
+    let task = state.tasks().get(TaskId(clear.task)).filter(|task| task.is_active()).cloned();
+    let Some(mut task) = task.filter(|task| task.kind().is_deletion() && !waits_for_locks(state, task.id))
+    else {
+        return Ok(Outcome::Done(true));
+    };
+    let is_meant = |row: &&wire::BucketRow| row.clearing.as_ref().is_some_and(|it| it.task == task.id);
+    let Some(row) = state.bucket_rows().values().find(is_meant) else {
+        state.finish_task(tx, task.id, &Ending::done());
+        return Ok(Outcome::Done(true));
+    };
+    let (bucket, mut clearing) = (BucketId(row.id), row.clearing.clone().unwrap_or_default());
+    let mut deleted = Deleted::default();
+    clear_rows(state, tx, t::OBJECTS, bucket, &mut clearing.objects_to, &mut deleted)?;
+    clear_rows(state, tx, t::VERSIONS, bucket, &mut clearing.versions_to, &mut deleted)?;
+    let uploads = if deleted.versions == 0 { state.clear_uploads(tx, bucket)? } else { 0 };
+    if deleted.versions == 0 && uploads == 0 {
+        state.remove_nameless_bucket(tx, bucket);
+        return Ok(Outcome::Done(true));
+    }
+    state.change_bucket(tx, bucket, |row| row.clearing = Some(clearing))?;
+    task.slots_done = task.slots_done.saturating_add(deleted.versions);
+    task.bytes_done = task.bytes_done.saturating_add(deleted.bytes);
+    state.put_task(tx, task);
+    Ok(Outcome::Done(true))
+}
+
+/// Deletes rows of `objects` or `versions` behind the key `to`, while the command has room.
+fn clear_rows(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    table: Table,
+    bucket: BucketId,
+    to: &mut Bytes,
+    deleted: &mut Deleted,
+) -> Result<()> {
+    let mut rows = Vec::new().into_iter();
+    while deleted.versions < DELETE_KEYS_MAX as u64
+        && deleted.extents < EXTENTS_PER_COMMAND
+        && !state.is_spent(tx)
+    {
+        if rows.as_slice().is_empty() {
+            rows = tx.scan(table, &t::rows_of(bucket.0).after(to), CHUNK_MAX)?.into_iter();
+        }
+        let Some((key, value)) = rows.next() else { break };
+        let row: wire::ObjectRow = decode(table, value)?;
+        let released = state.release_unlocked(&row)?;
+        let extents = if table == t::OBJECTS {
+            state.count_object(tx, bucket, Some(row.size), None)?;
+            tx.delete(t::OBJECTS, key.clone());
+            tx.work += work_of(&row);
+            state.retire(tx, bucket, &t::object_of(&key)?, &released)?
         } else {
-            vec![self.bucket(&begin.tenant, &begin.bucket)?]
+            state.drop_older(tx, bucket, &t::versioned_object_of(&key)?, &released)?
         };
-        rows.iter().try_for_each(|row| self.check_unlocked(row))?;
-        let versions = rows.iter().map(|row| row.objects.saturating_add(row.older_versions)).sum();
-        let bytes = rows.iter().map(|row| row.bytes.saturating_add(row.older_bytes)).sum();
-        Ok((rows.into_iter().map(|row| BucketId(row.id)).collect(), versions, bytes))
+        deleted.add(&row, extents);
+        *to = key;
     }
-
-    pub(crate) fn begin_deletion(&mut self, tx: &mut Tx<'_>, begin: &wire::BeginTask) -> Result<Outcome> {
-        let (buckets, versions, bytes) = self.plan_deletion(begin)?;
-        let (id, next) = next_id(self.totals.next_task, "tasks")?;
-        for bucket in buckets {
-            let row = row_of(&mut self.buckets, bucket)?;
-            row.clearing = Some(wire::Clearing { task: id, ..Default::default() });
-            tx.put(t::BUCKETS, t::number_key(bucket.0), row);
-            tx.delete(t::BUCKET_SETTINGS, t::number_key(bucket.0));
-            let name = (TenantId(row.tenant), row.name.clone());
-            self.bucket_ids.remove(&name);
-        }
-        if begin.kind() == TaskKind::DeleteTenant {
-            self.forget_tenant(tx, &begin.tenant)?;
-        }
-        let task = wire::Task {
-            id,
-            kind: begin.kind,
-            state: TaskState::Running.into(),
-            created_ms: tx.now.as_millis(),
-            slots_total: versions,
-            bytes_total: bytes,
-            tenant: begin.tenant.clone(),
-            bucket: begin.bucket.clone(),
-            ..Default::default()
-        };
-        self.totals.next_task = next;
-        self.put_task(tx, task.clone());
-        Ok(Outcome::Task(task))
-    }
-
-    /// Deletes some rows of a task's buckets. The task ends when no row is left.
-    pub(crate) fn continue_deletion(&mut self, tx: &mut Tx<'_>, clear: wire::Clear) -> Result<Outcome> {
-        let task = self.tasks.get(TaskId(clear.task)).filter(|task| task.is_active()).cloned();
-        let Some(mut task) = task.filter(|task| task.kind().is_deletion() && !self.waits_for_locks(task.id))
-        else {
-            return Ok(Outcome::Done(true));
-        };
-        let is_meant = |row: &&wire::BucketRow| row.clearing.as_ref().is_some_and(|it| it.task == task.id);
-        let Some(row) = self.buckets.values().find(is_meant) else {
-            self.finish_task(tx, task.id, &Ending::done());
-            return Ok(Outcome::Done(true));
-        };
-        let (bucket, mut clearing) = (BucketId(row.id), row.clearing.clone().unwrap_or_default());
-        let mut deleted = Deleted::default();
-        self.clear_rows(tx, t::OBJECTS, bucket, &mut clearing.objects_to, &mut deleted)?;
-        self.clear_rows(tx, t::VERSIONS, bucket, &mut clearing.versions_to, &mut deleted)?;
-        let uploads = if deleted.versions == 0 { self.clear_uploads(tx, bucket)? } else { 0 };
-        if deleted.versions == 0 && uploads == 0 {
-            tx.delete(t::BUCKETS, t::number_key(bucket.0));
-            self.buckets.remove(&bucket);
-            return Ok(Outcome::Done(true));
-        }
-        let row = row_of(&mut self.buckets, bucket)?;
-        row.clearing = Some(clearing);
-        tx.put(t::BUCKETS, t::number_key(bucket.0), row);
-        task.slots_done = task.slots_done.saturating_add(deleted.versions);
-        task.bytes_done = task.bytes_done.saturating_add(deleted.bytes);
-        self.put_task(tx, task);
-        Ok(Outcome::Done(true))
-    }
-
-    /// Deletes rows of `objects` or `versions` behind the key `to`, while the command has room.
-    fn clear_rows(
-        &mut self,
-        tx: &mut Tx<'_>,
-        table: Table,
-        bucket: BucketId,
-        to: &mut Bytes,
-        deleted: &mut Deleted,
-    ) -> Result<()> {
-        let mut rows = Vec::new().into_iter();
-        while deleted.versions < DELETE_KEYS_MAX as u64
-            && deleted.extents < EXTENTS_PER_COMMAND
-            && !self.is_spent(tx)
-        {
-            if rows.as_slice().is_empty() {
-                rows = tx.scan(table, &t::rows_of(bucket.0).after(to), CHUNK_MAX)?.into_iter();
-            }
-            let Some((key, value)) = rows.next() else { break };
-            let row: wire::ObjectRow = decode(table, value)?;
-            let released = self.release_unlocked(&row)?;
-            let extents = if table == t::OBJECTS {
-                self.count_object(tx, bucket, Some(row.size), None)?;
-                tx.delete(t::OBJECTS, key.clone());
-                tx.work += work_of(&row);
-                self.retire(tx, bucket, &t::object_of(&key)?, &released)?
-            } else {
-                self.drop_older(tx, bucket, &t::versioned_object_of(&key)?, &released)?
-            };
-            deleted.add(&row, extents);
-            *to = key;
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 impl Deleted {

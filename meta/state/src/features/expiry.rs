@@ -12,12 +12,12 @@ use proto::{BucketId, CommandId, Timestamp, wire};
 use wire::ExpiryRule;
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::parse::command_id;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, row};
 use crate::globals::bounds::{EXTENTS_PER_COMMAND, ROW_BYTES_PER_EXTENT, work_of};
+use crate::versions::VersionLayer;
 use crate::versions::older::Versions;
 
 /// Rows that one step of the leader's search reads.
@@ -124,66 +124,64 @@ fn rules_of(kv: &dyn KvRead, bucket: BucketId) -> Result<Vec<ExpiryRule>, Storag
     Ok(settings.unwrap_or_default().expiry)
 }
 
-impl MetaState {
-    /// Whether expiry is not held for the tenant of the command.
-    pub fn may_expire(&self, expire: &wire::Expire) -> bool {
-        self.names_of(BucketId(expire.bucket)).is_some_and(|(tenant, _)| !self.is_held(tenant))
-    }
+/// Whether expiry is not held for the tenant of the command.
+pub fn may_expire(state: &VersionLayer, expire: &wire::Expire) -> bool {
+    state.names_of(BucketId(expire.bucket)).is_some_and(|(tenant, _)| !state.is_held(tenant))
+}
 
-    /// Deletes those versions and uploads of a leader's command that have expired.
-    pub(crate) fn expire(&mut self, tx: &mut Tx<'_>, expire: wire::Expire) -> Result<Outcome> {
-        let uploads = expire.uploads.iter().take(UPLOADS_PER_COMMAND).map(|upload| command_id(upload));
-        let uploads = uploads.collect::<Result<Vec<_>, _>>()?;
-        if self.has_ledgers() && !self.may_expire(&expire) {
-            return Ok(Outcome::Done(true));
-        }
-        let bucket = BucketId(expire.bucket);
-        let rules = rules_of(&tx.view(), bucket)?;
-        let kept_max = rules.iter().map(|rule| rule.older_kept as usize).max().unwrap_or_default();
-        let mut extents = 0;
-        let mut newer = NewerRows::default();
-        for wire::VersionName { key, version } in expire.versions {
-            if rules.is_empty() || extents >= EXTENTS_PER_COMMAND || self.is_spent(tx) {
-                break;
-            }
-            let latest: Option<wire::ObjectRow> = tx.row(t::OBJECTS, &t::object_key(bucket, &key))?;
-            let is_latest = latest.as_ref().is_some_and(|latest| latest.version == version);
-            let (found, position) = if is_latest {
-                // The key may get further rows in `versions`.
-                newer = NewerRows::default();
-                (latest, VersionPosition::Newest { is_alone: false })
-            } else {
-                let newer = newer.count_to(tx, bucket, &key, version, kept_max + 1)?;
-                let position = VersionPosition::in_versions(&tx.view(), bucket, &key, newer)?;
-                (tx.row(t::VERSIONS, &t::version_key(bucket, &key, version))?, position)
-            };
-            tx.work += found.as_ref().map_or(0, work_of);
-            let now_ms = self.retention_time().as_millis();
-            let is_due = |row: &_| rules.iter().any(|rule| position.has_expired(rule, &key, row, now_ms));
-            let Some(row) = found.filter(is_due) else { continue };
-            // The latest version of a bucket with object lock only gets a marker.
-            if !is_latest && self.release(&row, false).is_err() {
-                continue;
-            }
-            let version = match (is_latest, row.named) {
-                (true, _) => 0,
-                (false, true) => version,
-                (false, false) => NULL_VERSION,
-            };
-            extents += self.delete_version(tx, bucket, &key, version, false)?.1;
-        }
-        for id in uploads {
-            if self.is_spent(tx) {
-                break;
-            }
-            let found: Option<wire::UploadRow> = tx.row(t::UPLOADS, &t::command_key(id))?;
-            let found = found.filter(|found| found.bucket == bucket.0 && found.completed.is_none());
-            if let Some(found) = found.filter(|found| upload_has_expired(&rules, &found.key, id, tx.now)) {
-                self.drop_upload(tx, id, &found)?;
-            }
-        }
-        Ok(Outcome::Done(true))
+/// Deletes those versions and uploads of a leader's command that have expired.
+pub(crate) fn expire(state: &mut VersionLayer, tx: &mut Tx<'_>, expire: wire::Expire) -> Result<Outcome> {
+    let uploads = expire.uploads.iter().take(UPLOADS_PER_COMMAND).map(|upload| command_id(upload));
+    let uploads = uploads.collect::<Result<Vec<_>, _>>()?;
+    if state.has_ledgers() && !may_expire(state, &expire) {
+        return Ok(Outcome::Done(true));
     }
+    let bucket = BucketId(expire.bucket);
+    let rules = rules_of(&tx.view(), bucket)?;
+    let kept_max = rules.iter().map(|rule| rule.older_kept as usize).max().unwrap_or_default();
+    let mut extents = 0;
+    let mut newer = NewerRows::default();
+    for wire::VersionName { key, version } in expire.versions {
+        if rules.is_empty() || extents >= EXTENTS_PER_COMMAND || state.is_spent(tx) {
+            break;
+        }
+        let latest: Option<wire::ObjectRow> = tx.row(t::OBJECTS, &t::object_key(bucket, &key))?;
+        let is_latest = latest.as_ref().is_some_and(|latest| latest.version == version);
+        let (found, position) = if is_latest {
+            // The key may get further rows in `versions`.
+            newer = NewerRows::default();
+            (latest, VersionPosition::Newest { is_alone: false })
+        } else {
+            let newer = newer.count_to(tx, bucket, &key, version, kept_max + 1)?;
+            let position = VersionPosition::in_versions(&tx.view(), bucket, &key, newer)?;
+            (tx.row(t::VERSIONS, &t::version_key(bucket, &key, version))?, position)
+        };
+        tx.work += found.as_ref().map_or(0, work_of);
+        let now_ms = state.retention_time().as_millis();
+        let is_due = |row: &_| rules.iter().any(|rule| position.has_expired(rule, &key, row, now_ms));
+        let Some(row) = found.filter(is_due) else { continue };
+        // The latest version of a bucket with object lock only gets a marker.
+        if !is_latest && state.release(&row, false).is_err() {
+            continue;
+        }
+        let version = match (is_latest, row.named) {
+            (true, _) => 0,
+            (false, true) => version,
+            (false, false) => NULL_VERSION,
+        };
+        extents += state.delete_version(tx, bucket, &key, version, false)?.1;
+    }
+    for id in uploads {
+        if state.is_spent(tx) {
+            break;
+        }
+        let found: Option<wire::UploadRow> = tx.row(t::UPLOADS, &t::command_key(id))?;
+        let found = found.filter(|found| found.bucket == bucket.0 && found.completed.is_none());
+        if let Some(found) = found.filter(|found| upload_has_expired(&rules, &found.key, id, tx.now)) {
+            state.drop_upload(tx, id, &found)?;
+        }
+    }
+    Ok(Outcome::Done(true))
 }
 
 /// A leader's search through all buckets with rules, one step at a time. A new leader begins again.

@@ -4,16 +4,17 @@ use std::collections::BTreeSet;
 
 use env::{KvRead, Order, StorageError};
 use placement::{Group, Tolerance, to_placement, tolerance};
-use proto::limits::WORK_PAGE_MAX;
-use proto::{BucketId, ErrorCode, ExtentId, GroupId, ObjectKey, wire};
+use proto::limits::{COPY_ROWS_MAX, LOCATED_EXTENTS_MAX, WORK_PAGE_MAX};
+use proto::wire::{self, Collection};
+use proto::{BucketId, ErrorCode, ExtentId, GroupId, ObjectKey};
 
-use crate::MetaState;
-use crate::db::error::{Result, corrupt, invalid, refuse};
+use crate::db::error::{Error, Result, corrupt, invalid, refuse};
 use crate::db::pages::page_limit;
 use crate::db::tables as t;
 use crate::db::tx::decode;
 use crate::map::moves::to_placement_with_kept;
 use crate::map::wrong_map;
+use crate::sites::SiteLayer;
 use crate::sites::rows::find_row;
 use crate::versions::contents::extents_from;
 use crate::versions::older::{find_version, newest_older};
@@ -30,7 +31,7 @@ const EXTENTS_PAGE_MAX: usize = 16 * WORK_PAGE_MAX;
 /// # Errors
 ///
 /// `NoSuchTenant`, `NoSuchBucket`, `NoSuchObject`, `InvalidRequest`; those of the store.
-pub fn get_object(state: &MetaState, kv: &dyn KvRead, get: &wire::GetObject) -> Result<wire::GetObjectReply> {
+pub fn get_object(state: &SiteLayer, kv: &dyn KvRead, get: &wire::GetObject) -> Result<wire::GetObjectReply> {
     let (found, versioning) = match &get.row {
         Some(name) => (
             find_row(state, kv, &wire::Collection::new(&get.tenant, &get.bucket), name)?,
@@ -74,7 +75,7 @@ pub fn get_object(state: &MetaState, kv: &dyn KvRead, get: &wire::GetObject) -> 
 }
 
 fn find(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     get: &wire::GetObject,
 ) -> Result<(Option<wire::ObjectRow>, wire::Versioning)> {
@@ -89,7 +90,7 @@ fn find(
 }
 
 fn locate(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     extent: &wire::ExtentRef,
 ) -> Result<(wire::Extent, Tolerance), StorageError> {
@@ -108,7 +109,7 @@ fn to_extent(id: ExtentId, group: &Group, length: u64, missing: u32) -> wire::Ex
     wire::Extent { id: id.to_wire(), group: group.id.0, epoch: group.epoch.0, length, missing }
 }
 
-fn group_of(state: &MetaState, group: GroupId) -> Result<&Group, StorageError> {
+fn group_of(state: &SiteLayer, group: GroupId) -> Result<&Group, StorageError> {
     state.map().groups().get(&group).ok_or_else(|| corrupt(format!("group {group} is unknown")))
 }
 
@@ -117,7 +118,7 @@ fn group_of(state: &MetaState, group: GroupId) -> Result<&Group, StorageError> {
 /// # Errors
 ///
 /// `NotMine` when there is no such group.
-pub fn get_placement(state: &MetaState, get: &wire::GetPlacement) -> Result<wire::GetPlacementReply> {
+pub fn get_placement(state: &SiteLayer, get: &wire::GetPlacement) -> Result<wire::GetPlacementReply> {
     let group = state.map().groups().get(&GroupId(get.group));
     let group =
         group.ok_or_else(|| refuse(ErrorCode::NotMine, format!("there is no group {}", get.group)))?;
@@ -134,7 +135,7 @@ pub fn get_placement(state: &MetaState, get: &wire::GetPlacement) -> Result<wire
 ///
 /// `InvalidRequest` for an unknown group; those of the store.
 pub fn list_group_extents(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     list: &wire::ListGroupExtents,
 ) -> Result<wire::ListGroupExtentsReply> {
@@ -163,4 +164,28 @@ pub fn list_group_extents(
         })
         .collect();
     Ok(wire::ListGroupExtentsReply { extents: extents?, more, cluster_time_ms })
+}
+
+/// The bytes or the places of some versions.
+///
+/// # Errors
+///
+/// `InvalidRequest`; those of the store.
+pub fn locate_rows(
+    state: &SiteLayer,
+    kv: &dyn KvRead,
+    locate: &wire::LocateRows,
+) -> Result<wire::LocateRowsReply> {
+    let of = Collection::parse(&locate.collection)?;
+    if locate.rows.len() > COPY_ROWS_MAX {
+        return Err(invalid(format!("at most {COPY_ROWS_MAX} rows are located at once")));
+    }
+    let objects = locate.rows.iter().map(|name| {
+        match get_object(state, kv, &wire::GetObject { extents_max: LOCATED_EXTENTS_MAX, ..name.to_get(of) })
+        {
+            Err(Error::Refused(failure)) if failure.code == ErrorCode::NoSuchObject => Ok(Default::default()),
+            found => found,
+        }
+    });
+    Ok(wire::LocateRowsReply { objects: objects.collect::<Result<_>>()? })
 }

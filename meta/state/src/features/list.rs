@@ -9,11 +9,11 @@ use proto::limits::{KEY_BYTES_MAX, LIST_PAGE_MAX};
 use proto::prost::Message;
 use proto::{BucketId, wire};
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::pages::{Cursor, PAGE_BYTES, page_limit};
 use crate::db::tables as t;
 use crate::db::tx::decode;
+use crate::sites::SiteLayer;
 use crate::versions::describe;
 use crate::versions::older::{Versions, newest_older};
 
@@ -29,7 +29,7 @@ pub(crate) const FOLDING_CHUNK: usize = 32;
 ///
 /// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; those of the store.
 pub fn list_objects(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     list: &wire::ListObjects,
 ) -> Result<wire::ListObjectsReply> {
@@ -124,7 +124,7 @@ impl Fold {
 ///
 /// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; those of the store.
 pub fn list_versions(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     list: &wire::ListVersions,
 ) -> Result<wire::ListVersionsReply> {

@@ -7,12 +7,12 @@ use placement::{Avoid, Group, Health, Profile, Slot, StopCheck, pick_for_write, 
 use proto::limits::{GRANT_MS, INLINE_BYTES_MAX, OBJECT_BYTES_MAX};
 use proto::{BucketId, DiskId, ErrorCode, GroupId, Level, ProfileId, Timestamp, wire};
 
-use crate::MetaState;
 use crate::db::error::{Error, Result, invalid, refuse};
 use crate::db::parse::command_id;
 use crate::db::tables as t;
 use crate::db::tx::row;
 use crate::map::wrong_map;
+use crate::sites::SiteLayer;
 use crate::tenants::quota::Usage;
 
 /// Groups of each kind in an answer: one for the write, and others in case that it fails.
@@ -61,7 +61,7 @@ pub struct OpenOptions<'a> {
 ///
 /// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; `NoLegalPlace` when no group can be written, and `ClusterFull` when the
 /// reason is a lack of room.
-pub fn open_put(state: &MetaState, open: &wire::OpenPut, options: OpenOptions<'_>) -> Result<Opened> {
+pub fn open_put(state: &SiteLayer, open: &wire::OpenPut, options: OpenOptions<'_>) -> Result<Opened> {
     let profiles = state.profile_for_writing(&open.tenant, &open.bucket, open.for_vault)?;
     if !open.size_unknown && open.bytes_hint > OBJECT_BYTES_MAX {
         let sentence = format!(
@@ -159,7 +159,7 @@ enum Choice<'a> {
 }
 
 fn choose<'a>(
-    state: &'a MetaState,
+    state: &'a SiteLayer,
     profile: ProfileId,
     avoid: &Avoid,
     options: OpenOptions<'_>,
@@ -226,7 +226,7 @@ pub fn stays_open(then: &StopCheck<'_>, profile: &Profile) -> bool {
 }
 
 /// The profiles in use for which [`open_put`] finds no place, even if no disk is full.
-pub fn unwritable_profiles(state: &MetaState) -> Vec<String> {
+pub fn unwritable_profiles(state: &SiteLayer) -> Vec<String> {
     let map = state.map();
     let serving = map.disks().keys().copied().filter(|disk| !map.is_unavailable(*disk)).collect();
     let now = StopCheck { map, serving: &serving, full: &BTreeSet::new() };
@@ -249,7 +249,7 @@ fn has_room(profile: &Profile, group: &Group, full_disks: &BTreeSet<DiskId>) -> 
 
 /// Groups with the most slots on disks that are up, if enough for a commit are not on lost disks. A slow disk is better than no
 /// disk. Only some groups are checked, since each put runs this search while many disks are down.
-fn good_enough<'a>(state: &'a MetaState, profile: &Profile, spread: u64) -> Vec<&'a Group> {
+fn good_enough<'a>(state: &'a SiteLayer, profile: &Profile, spread: u64) -> Vec<&'a Group> {
     let map = state.map();
     let all = map.groups();
     let ids = u64::from(state.totals().next_group.max(1));
@@ -274,7 +274,7 @@ fn good_enough<'a>(state: &'a MetaState, profile: &Profile, spread: u64) -> Vec<
 /// # Errors
 ///
 /// `QuotaExceeded`, `NoSuchBucket`, `InvalidRequest`; those of the store.
-pub fn check_open(state: &MetaState, kv: &dyn KvRead, open: &wire::OpenPut) -> Result<()> {
+pub fn check_open(state: &SiteLayer, kv: &dyn KvRead, open: &wire::OpenPut) -> Result<()> {
     if open.key.is_empty() {
         return Ok(());
     }

@@ -11,9 +11,9 @@ use proto::limits::INLINE_BYTES_MAX;
 use proto::prost::Message;
 use proto::{TenantId, wire};
 
-use crate::MetaState;
 use crate::db::tables as t;
 use crate::features::portal;
+use crate::tenants::TenantLayer;
 use crate::tenants::quota::Usage;
 
 const BY_BUCKET: [Table; 6] =
@@ -64,23 +64,23 @@ impl Shares {
     /// # Errors
     ///
     /// Those of the store.
-    pub fn measure(state: &MetaState, kv: &impl Kv) -> Result<Self, StorageError> {
+    pub fn measure(state: &TenantLayer, kv: &impl Kv) -> Result<Self, StorageError> {
         let mut measured = of_buckets(state, kv)?;
-        for key in state.access_keys.values() {
-            if let Some(tenant) = state.tenants.get(&key.tenant) {
+        for key in state.access_key_rows().values() {
+            if let Some(tenant) = state.tenant_rows().get(&key.tenant) {
                 let bytes = t::access_key(&key.id).len() + key.encoded_len();
                 measured.entry(tenant.id).or_default().keyed += bytes as u64;
             }
         }
         let mut tenants = BTreeMap::new();
-        let deleted = state.ledgers.keys().filter(|name| !state.tenants.contains_key(*name));
-        for name in state.tenants.keys().chain(deleted) {
+        let deleted = state.ledger_rows().keys().filter(|name| !state.tenant_rows().contains_key(*name));
+        for name in state.tenant_rows().keys().chain(deleted) {
             let mut share = Share::default();
             share.bytes += bytes_of(kv, &BY_TENANT, &KeyRange::prefix(&t::tenant_key(name, &[])))?;
             for range in portal::rows::of_tenant(name) {
                 share.bytes += kv.bytes_of(t::PORTAL, &range)?;
             }
-            if let Some(row) = state.tenants.get(name) {
+            if let Some(row) = state.tenant_rows().get(name) {
                 let Measured { keyed, uploads } = measured.remove(&row.id).unwrap_or_default();
                 share.charges = state.charges(TenantId(row.id));
                 share.bytes +=
@@ -95,13 +95,13 @@ impl Shares {
 }
 
 /// The rows of all buckets, by the id of their tenant.
-fn of_buckets(state: &MetaState, kv: &impl Kv) -> Result<BTreeMap<u32, Measured>, StorageError> {
+fn of_buckets(state: &TenantLayer, kv: &impl Kv) -> Result<BTreeMap<u32, Measured>, StorageError> {
     // The charged extents have their payers. The others are spread over the objects, since their keys name no owner.
-    let charged: u64 = state.accounts.values().map(|charges| charges.extent_bytes).sum();
+    let charged: u64 = state.accounts().values().map(|charges| charges.extent_bytes).sum();
     let extent_bytes = bytes_of(kv, &[t::EXTENTS, t::CONTENTS], &t::whole_table())?.saturating_sub(charged);
     let bytes_per_extent = extent_bytes.checked_div(state.totals.extents).unwrap_or(0);
     let mut tenants: BTreeMap<u32, Measured> = BTreeMap::new();
-    for bucket in state.buckets.values() {
+    for bucket in state.bucket_rows().values() {
         let (measured, rows) = (tenants.entry(bucket.tenant).or_default(), t::rows_of(bucket.id));
         measured.keyed += bytes_of(kv, &BY_BUCKET, &rows)?;
         measured.uploads += upload_bytes(kv, &rows)?;

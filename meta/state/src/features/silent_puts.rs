@@ -8,9 +8,9 @@ use env::{KvRead, Order, StorageError};
 use proto::limits::{PARTS_MAX, SILENT_PUT_MS};
 use proto::{BucketId, Timestamp, wire};
 
-use crate::MetaState;
 use crate::db::tables as t;
 use crate::db::tx::CHUNK;
+use crate::versions::VersionLayer;
 use crate::versions::uploads::{HIDDEN, details};
 
 /// A page of the search.
@@ -28,7 +28,7 @@ pub struct SilentPuts {
 ///
 /// Those of the store.
 pub fn search(
-    state: &MetaState,
+    state: &VersionLayer,
     kv: &dyn KvRead,
     after: &[u8],
     now: Timestamp,

@@ -7,10 +7,10 @@ use env::{KvRead, Order, StorageError};
 use placement::{ClusterMap, Group, Health, Profile, Tolerance, slot_bit, tolerance};
 use proto::{BucketId, DiskId, ExtentId, GroupId, wire};
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::row;
+use crate::sites::SiteLayer;
 
 /// Incomplete extents of one group that are checked. In a group with more, a slot that any extent misses counts as lost for all
 /// extents.
@@ -25,7 +25,7 @@ const INCOMPLETE_MAX: usize = 4096;
 /// # Errors
 ///
 /// Those of the store.
-pub fn get_status(state: &MetaState, kv: &dyn KvRead) -> Result<wire::GetStatusReply> {
+pub fn get_status(state: &SiteLayer, kv: &dyn KvRead) -> Result<wire::GetStatusReply> {
     let (map, totals) = (state.map(), state.totals());
     let nodes =
         map.nodes().values().map(|node| wire::NodeStatus { node: Some(node.into()), ..Default::default() });
@@ -36,8 +36,8 @@ pub fn get_status(state: &MetaState, kv: &dyn KvRead) -> Result<wire::GetStatusR
         cluster_id: totals.cluster_id.clone(),
         map_version: map.version(),
         nodes: nodes.collect(),
-        tenants: count(state.tenants.len()),
-        buckets: count(state.buckets.len()),
+        tenants: count(state.tenant_rows().len()),
+        buckets: count(state.bucket_rows().len()),
         objects: totals.objects,
         object_bytes: totals.object_bytes,
         groups: count(map.groups().len()),
@@ -60,7 +60,7 @@ pub fn get_status(state: &MetaState, kv: &dyn KvRead) -> Result<wire::GetStatusR
 }
 
 /// The disks behind the one with the id `after`. Their reports have only the disk's id and the bytes of its slots.
-pub fn disks(state: &MetaState, after: u32) -> impl Iterator<Item = wire::DiskStatus> {
+pub fn disks(state: &SiteLayer, after: u32) -> impl Iterator<Item = wire::DiskStatus> {
     let map = state.map();
     map.disks().range((Excluded(DiskId(after)), Unbounded)).map(|(_, disk)| wire::DiskStatus {
         disk: Some(disk.into()),
@@ -79,14 +79,14 @@ pub fn disks(state: &MetaState, after: u32) -> impl Iterator<Item = wire::DiskSt
 /// # Errors
 ///
 /// Those of the store.
-pub fn name_objects(state: &MetaState, kv: &dyn KvRead, aside: &mut [wire::SetAside]) -> Result<()> {
+pub fn name_objects(state: &SiteLayer, kv: &dyn KvRead, aside: &mut [wire::SetAside]) -> Result<()> {
     for aside in aside {
         let Some(shard) = &aside.shard else { continue };
         let Ok(extent) = ExtentId::from_wire(&shard.extent) else { continue };
         let row: Option<wire::ExtentRow> = row(kv, t::EXTENTS, &t::extent_key(GroupId(shard.group), extent))?;
         let Some(row) = row else { continue };
-        let Some(bucket) = state.buckets.get(&BucketId(row.bucket)) else { continue };
-        let tenant = state.tenants.values().find(|tenant| tenant.id == bucket.tenant);
+        let Some(bucket) = state.bucket_rows().get(&BucketId(row.bucket)) else { continue };
+        let tenant = state.tenant_rows().values().find(|tenant| tenant.id == bucket.tenant);
         let tenant = tenant.map_or("", |tenant| &tenant.name);
         aside.object = format!("{tenant}/{}/{}", bucket.name, row.key.escape_ascii());
     }
@@ -105,7 +105,7 @@ struct Redundancy {
 }
 
 impl Redundancy {
-    fn of(state: &MetaState, kv: &dyn KvRead, down: &[DiskId]) -> Result<Self, StorageError> {
+    fn of(state: &SiteLayer, kv: &dyn KvRead, down: &[DiskId]) -> Result<Self, StorageError> {
         let (map, mut all) = (state.map(), Self::default());
         let on_down_disks = down.iter().flat_map(|disk| map.groups_on(*disk)).map(|group| group.id);
         let harmed: BTreeSet<GroupId> = on_down_disks.chain(state.work().unwhole_groups()).collect();
@@ -144,7 +144,7 @@ impl Redundancy {
 ///
 /// Those of the store.
 pub fn left_of(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     map: &ClusterMap,
     profile: &Profile,
@@ -156,7 +156,7 @@ pub fn left_of(
 
 /// The slots that single extents of the group miss, as bits. Each combination is in the result once.
 pub(crate) fn missing_of(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     group: &Group,
 ) -> Result<BTreeSet<u32>, StorageError> {
@@ -172,7 +172,7 @@ pub(crate) fn missing_of(
     rows.iter().map(|(_, value)| t::mask_of(value)).collect()
 }
 
-fn bytes_rebuilding(state: &MetaState) -> u64 {
+fn bytes_rebuilding(state: &SiteLayer) -> u64 {
     let bytes = state.work().all_rebuilds().map(|(_, group)| state.slot_bytes(group));
     bytes.fold(0, u64::saturating_add)
 }

@@ -11,15 +11,17 @@ use proto::limits::{KEY_BYTES_MAX, WORK_PAGE_MAX};
 use proto::{BucketId, BucketName, ErrorCode, ObjectKey, TenantName, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::pages::Cursor;
 use crate::db::pending::Pending;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, row};
+use crate::features::restore;
+use crate::guards::GuardLayer;
 use crate::tenants::bounds::Sharing;
 use crate::versions::ObjectEntry;
-use crate::versions::past::{Past, departure_ms};
+use crate::versions::contents::share;
+use crate::versions::past::{Past, copy_of, departure_ms};
 
 /// Rows of one key that are read at once.
 const CHUNK: usize = 16;
@@ -34,7 +36,7 @@ pub(crate) struct History {
 
 impl History {
     /// With `since_ms`, the time at which the tenant was created, the versions of a removed tenant of its name are left out.
-    pub(crate) fn of(state: &MetaState, tenant: &str, bucket: &str, since_ms: u64) -> Vec<Self> {
+    pub(crate) fn of(state: &GuardLayer, tenant: &str, bucket: &str, since_ms: u64) -> Vec<Self> {
         let older = state.bucket(tenant, bucket).ok().map(|row| (t::VERSIONS, t::number_key(row.id)));
         let tables = older.into_iter().chain([(t::DELETED, t::deleted_of(tenant, bucket))]);
         tables.map(|(table, base)| Self { table, base, since_ms }).collect()
@@ -100,7 +102,7 @@ impl History {
 ///
 /// `InvalidRequest`; `WrongBucketState` while the bucket is being deleted; those of the store.
 pub fn find_deleted(
-    state: &MetaState,
+    state: &GuardLayer,
     kv: &dyn KvRead,
     find: &wire::FindDeleted,
 ) -> Result<wire::FindDeletedReply> {
@@ -109,7 +111,7 @@ pub fn find_deleted(
 
 /// `since_ms` is that of [`History::of`].
 pub(crate) fn find_deleted_since(
-    state: &MetaState,
+    state: &GuardLayer,
     kv: &dyn KvRead,
     find: &wire::FindDeleted,
     since_ms: u64,
@@ -122,7 +124,7 @@ pub(crate) fn find_deleted_since(
     // Until then, older versions would be found in place of the latest ones.
     let is_named = |id: &BucketId| state.names_of(*id) == Some((&find.tenant, &find.bucket));
     if let Some(clearing) =
-        state.buckets.iter().find_map(|(id, row)| row.clearing.as_ref().filter(|_| is_named(id)))
+        state.bucket_rows().iter().find_map(|(id, row)| row.clearing.as_ref().filter(|_| is_named(id)))
     {
         let sentence = format!(
             "task {} is still deleting bucket {}: let it end, then undelete",
@@ -187,67 +189,48 @@ fn restorable(
     }))
 }
 
-/// The fields of a version that an undelete restores.
-pub(crate) fn copy_of(row: &wire::ObjectRow) -> wire::ObjectRow {
-    let s3 = row.s3.clone().map(|facts| wire::S3Facts { lock: None, ..facts });
-    let s3 = s3.filter(|facts| *facts != wire::S3Facts::default());
-    wire::ObjectRow {
-        version: 0,
-        modified_ms: 0,
-        named: false,
-        replaced_ms: 0,
-        deleted_ms: 0,
-        arrived_ms: 0,
-        left_ms: 0,
-        s3,
-        ..row.clone()
-    }
+/// Quotas do not stand in the way, since the encrypted copies of a tenant's files may have used them up.
+pub(crate) fn undelete(state: &mut GuardLayer, tx: &mut Tx<'_>, undelete: wire::Undelete) -> Result<Outcome> {
+    let restored = undelete_since(state, tx, &undelete, 0)?;
+    Ok(Outcome::Undelete(wire::UndeleteReply { restored }))
 }
 
-impl MetaState {
-    /// Quotas do not stand in the way, since the encrypted copies of a tenant's files may have used them up.
-    pub(crate) fn undelete(&mut self, tx: &mut Tx<'_>, undelete: wire::Undelete) -> Result<Outcome> {
-        let restored = self.undelete_since(tx, &undelete, 0)?;
-        Ok(Outcome::Undelete(wire::UndeleteReply { restored }))
+/// Returns the number of restored versions. `since_ms` is that of [`History::of`].
+pub(crate) fn undelete_since(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    undelete: &wire::Undelete,
+    since_ms: u64,
+) -> Result<u32> {
+    let keys = undelete.versions.iter().map(|version| ObjectKey::parse(version.key.clone()));
+    let count = keys.collect::<Result<BTreeSet<_>, _>>()?.len();
+    if count > WORK_PAGE_MAX || count != undelete.versions.len() {
+        return Err(invalid(format!(
+            "an undelete names at most {WORK_PAGE_MAX} keys, and each of them once"
+        )));
     }
-
-    /// Returns the number of restored versions. `since_ms` is that of [`History::of`].
-    pub(crate) fn undelete_since(
-        &mut self,
-        tx: &mut Tx<'_>,
-        undelete: &wire::Undelete,
-        since_ms: u64,
-    ) -> Result<u32> {
-        let keys = undelete.versions.iter().map(|version| ObjectKey::parse(version.key.clone()));
-        let count = keys.collect::<Result<BTreeSet<_>, _>>()?.len();
-        if count > WORK_PAGE_MAX || count != undelete.versions.len() {
-            return Err(invalid(format!(
-                "an undelete names at most {WORK_PAGE_MAX} keys, and each of them once"
-            )));
-        }
-        let bucket = BucketId(self.bucket(&undelete.tenant, &undelete.bucket)?.id);
-        self.check_counted_bytes(&undelete.tenant, Sharing::Restore)?;
-        let mut restored = 0;
-        for history in History::of(self, &undelete.tenant, &undelete.bucket, since_ms) {
-            for wire::Restorable { key, version, replaces, .. } in &undelete.versions {
-                let place = history.key(key, *version);
-                let old = tx
-                    .row::<wire::ObjectRow>(history.table, &place)?
-                    .filter(|row| !row.is_marker && history.has(row));
-                let Some(mut old) = old else { continue };
-                let found = ObjectEntry::read(tx, bucket, key)?;
-                if found.version().unwrap_or_default() != *replaces {
-                    continue;
-                }
-                let (version, modified_ms) = (tx.version.0, tx.now.as_millis());
-                let mut new = wire::ObjectRow { version, modified_ms, extents: Vec::new(), ..copy_of(&old) };
-                Self::share(tx, &mut old, &mut new)?;
-                tx.put(history.table, place, &old);
-                self.place(tx, bucket, key, found, new)?;
-                self.tell_restore(tx, &undelete.tenant, &undelete.bucket)?;
-                restored += 1;
+    let bucket = BucketId(state.bucket(&undelete.tenant, &undelete.bucket)?.id);
+    state.check_counted_bytes(&undelete.tenant, Sharing::Restore)?;
+    let mut restored = 0;
+    for history in History::of(state, &undelete.tenant, &undelete.bucket, since_ms) {
+        for wire::Restorable { key, version, replaces, .. } in &undelete.versions {
+            let place = history.key(key, *version);
+            let old = tx
+                .row::<wire::ObjectRow>(history.table, &place)?
+                .filter(|row| !row.is_marker && history.has(row));
+            let Some(mut old) = old else { continue };
+            let found = ObjectEntry::read(tx, bucket, key)?;
+            if found.version().unwrap_or_default() != *replaces {
+                continue;
             }
+            let (version, modified_ms) = (tx.version.0, tx.now.as_millis());
+            let mut new = wire::ObjectRow { version, modified_ms, extents: Vec::new(), ..copy_of(&old) };
+            share(tx, &mut old, &mut new)?;
+            tx.put(history.table, place, &old);
+            state.place(tx, bucket, key, found, new)?;
+            restore::tell_restore(state, tx, &undelete.tenant, &undelete.bucket)?;
+            restored += 1;
         }
-        Ok(restored)
     }
+    Ok(restored)
 }

@@ -6,8 +6,8 @@ use proto::prost::Message;
 use proto::{Level, wire};
 use wire::command::Action;
 
-use crate::MetaState;
 use crate::db::tx::Tx;
+use crate::globals::GlobalLayer;
 
 /// Largest command that is proposed. The command of the largest object has a quarter of this size.
 const COMMAND_BYTES_MAX: usize = 1 << 20;
@@ -22,7 +22,7 @@ const _: () = assert!(COPY_BYTES_MAX + COMMAND_BYTES_MAX < HEADER_BYTES_MAX);
 /// A batch deletion stops after the object with which it reaches this number of extents.
 pub(crate) const EXTENTS_PER_COMMAND: usize = 4_096;
 
-impl MetaState {
+impl GlobalLayer {
     pub(crate) fn has_bounds(&self) -> bool {
         self.level() >= Level::BOUNDS
     }

@@ -1,16 +1,16 @@
 //! The feature level that the cluster has reached: see [`proto::level`].
 //!
 //! A server that does not know an action stops. So an action may enter the log only when every server knows it: the leader calls
-//! [`MetaState::allows`] first.
+//! [`GlobalLayer::allows`] first.
 
 use proto::{ErrorCode, Failure, Level, wire};
 use wire::change_request::Change;
 use wire::command::Action;
 
-use crate::MetaState;
 use crate::db::error::Result;
+use crate::globals::GlobalLayer;
 
-impl MetaState {
+impl GlobalLayer {
     /// The level that the cluster has reached.
     pub fn level(&self) -> Level {
         Level::from_wire(self.totals.level)

@@ -2,12 +2,12 @@
 
 use proto::{ErrorCode, Failure, wire};
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::globals::GlobalLayer;
 
-impl MetaState {
+impl GlobalLayer {
     /// Whether protection has begun. The leader begins it as soon as the cluster has reached its level.
     pub fn is_protected(&self) -> bool {
         self.protection.safeguards.is_some()
@@ -31,13 +31,15 @@ impl MetaState {
         })
     }
 
-    pub(crate) fn change_protection(
+    /// Changes the row in memory and in its table. Returns the result of `change`.
+    pub(crate) fn change_protection<T>(
         &mut self,
         tx: &mut Tx<'_>,
-        change: impl FnOnce(&mut wire::ProtectionRow),
-    ) {
-        change(&mut self.protection);
+        change: impl FnOnce(&mut wire::ProtectionRow) -> T,
+    ) -> T {
+        let result = change(&mut self.protection);
         tx.put(t::PROTECTION, t::totals_key(), &*self.protection);
+        result
     }
 
     pub(crate) fn protected(&self) -> Result<(), Failure> {

@@ -4,18 +4,33 @@
 //! effect. It is dropped when no command with that id is accepted any more.
 
 use env::{KvRead, StorageError};
-use proto::{Timestamp, wire};
+use proto::{CommandId, Timestamp, wire};
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::parse::{self, command_id, is_over};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, row};
+use crate::globals::GlobalLayer;
 
-impl MetaState {
+impl GlobalLayer {
     /// Whether expired outcomes wait to be dropped. An outcome expires when no command with its id is accepted after `now`.
     pub fn has_expired_commands(&self, now: Timestamp) -> bool {
         self.oldest_command.is_some_and(|id| parse::is_over(id.made(), self.settled_time_at(now)))
+    }
+
+    /// No command older than this has a stored reply.
+    pub(crate) fn oldest_command(&self) -> Option<CommandId> {
+        self.oldest_command
+    }
+
+    /// Stores the answer to the command with this id.
+    pub(crate) fn store_reply(&mut self, tx: &mut Tx<'_>, id: CommandId, outcome: wire::Outcome) {
+        tx.put(
+            t::COMMANDS,
+            t::command_key(id),
+            &wire::CommandRow { outcome: Some(outcome), payer: tx.payer },
+        );
+        self.oldest_command = Some(self.oldest_command.map_or(id, |oldest| oldest.min(id)));
     }
 
     /// Whether the state remembers that a command with this id was carried out.

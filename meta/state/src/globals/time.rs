@@ -13,11 +13,11 @@
 use proto::limits::UNWITNESSED_MS_MAX;
 use proto::{CommandId, ErrorCode, Timestamp};
 
-use crate::MetaState;
 use crate::db::error::{Result, refuse};
 use crate::db::parse::{check_age, is_far_ahead};
+use crate::globals::GlobalLayer;
 
-impl MetaState {
+impl GlobalLayer {
     /// The latest time that a majority has signed; at first the time at which protection began.
     pub fn witnessed_ms(&self) -> Option<u64> {
         self.protection.time.as_ref().map(|time| time.time_ms)
@@ -42,6 +42,11 @@ impl MetaState {
                 .saturating_sub(self.protection.held_back_ms)
                 .max(self.protection.retention_ms_min),
         )
+    }
+
+    /// Raises the retention time of a copy of the state, to find out what commands could have done until then. No row changes.
+    pub(crate) fn assume_retention_time(&mut self, time_ms: u64) {
+        self.protection.retention_ms_min = self.protection.retention_ms_min.max(time_ms);
     }
 
     /// Settled time. It falls only when operators set cluster time back.

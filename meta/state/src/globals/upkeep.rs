@@ -3,12 +3,12 @@
 use proto::{Timestamp, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::globals::GlobalLayer;
 
-impl MetaState {
+impl GlobalLayer {
     /// Backups, growth, the last restore and maintenance.
     pub fn upkeep(&self) -> &wire::Upkeep {
         &self.upkeep

@@ -7,10 +7,10 @@ use env::{KeyRange, KvRead, Order, StorageError};
 use proto::limits::{DAY_MS, HOUR_MS};
 use proto::wire;
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::{Tally, Tx, decode, for_each_row};
+use crate::guards::GuardLayer;
 
 /// Rows are kept this long, or for the grace period if that is longer.
 const KEPT_MS: u64 = 31 * DAY_MS;
@@ -29,7 +29,7 @@ pub(crate) fn rows_from(tenant: &str, hour: u64) -> KeyRange {
     KeyRange::prefix(&t::tenant_key(tenant, &[])).from(&t::tenant_key(tenant, &[&hour.to_be_bytes()]))
 }
 
-impl MetaState {
+impl GuardLayer {
     pub(super) fn record_activity(
         &mut self,
         tx: &mut Tx<'_>,
@@ -135,7 +135,7 @@ pub(super) fn dismiss_causes(tx: &mut Tx<'_>, tenant: &str, hour: u64) -> Result
 ///
 /// `NoSuchTenant`, `UpgradeNeeded`; those of the store.
 pub fn list_history(
-    state: &MetaState,
+    state: &GuardLayer,
     kv: &dyn KvRead,
     list: &wire::ListHistory,
 ) -> Result<wire::ListHistoryReply> {

@@ -11,10 +11,9 @@ use proto::{ByteSize, ErrorCode, Level, TenantId, wire};
 use wire::command::Action;
 
 use super::audit::Act;
-use crate::MetaState;
 use crate::db::error::{Result, refuse};
-use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::guards::GuardLayer;
 
 /// For buckets and their settings: some 40 000 ordinary changes, or the largest set of expiry rules.
 pub(crate) const SETTINGS_BYTES_PER_DAY: u64 = 8 << 20;
@@ -34,7 +33,7 @@ pub(crate) struct Charge {
     is_free: bool,
 }
 
-impl MetaState {
+impl GuardLayer {
     /// The allowance of a change that a tenant has asked for, itself or through a gateway. Operators have no limit.
     pub(crate) fn allowance(
         &self,
@@ -102,7 +101,7 @@ impl MetaState {
         actor: Option<wire::Holder>,
         act: Act,
     ) -> Result<(), StorageError> {
-        let usage = self.tenants.get(tenant).map(|row| self.audit_usage(row));
+        let usage = self.tenant_rows().get(tenant).map(|row| self.audit_usage(row));
         let Some(mut usage) = usage.filter(|usage| usage.refusal_bytes < REFUSAL_BYTES_PER_DAY) else {
             return Ok(());
         };
@@ -123,14 +122,7 @@ impl MetaState {
     fn audit_usage(&self, tenant: &wire::TenantRow) -> wire::AuditUsage {
         let day = self.totals.cluster_time_ms / DAY_MS;
         let usage = tenant.audit_usage.filter(|usage| usage.day == day).unwrap_or_default();
-        let versions = self.usage.get(&TenantId(tenant.id)).map_or(0, |usage| usage.objects);
+        let versions = self.usage_by_tenant().get(&TenantId(tenant.id)).map_or(0, |usage| usage.objects);
         wire::AuditUsage { day, versions_max: usage.versions_max.max(versions), ..usage }
-    }
-
-    fn put_audit_usage(&mut self, tx: &mut Tx<'_>, tenant: &str, usage: wire::AuditUsage) {
-        if let Some(row) = self.tenants.get_mut(tenant) {
-            row.audit_usage = Some(usage);
-            tx.put(t::TENANTS, t::number_key(row.id), row);
-        }
     }
 }

@@ -10,10 +10,10 @@ use proto::limits::{CALL_COUNTS_MAX, DAY_MS};
 use proto::{ErrorCode, Identity, Level, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
+use crate::guards::GuardLayer;
 
 /// Records are kept at least this long, by retention time.
 const KEPT_MS: u64 = 400 * DAY_MS;
@@ -71,7 +71,7 @@ fn cut(mut text: String) -> String {
     text
 }
 
-impl MetaState {
+impl GuardLayer {
     /// Appends the records of an act, once protection has begun.
     pub(crate) fn record(
         &mut self,
@@ -143,7 +143,8 @@ impl MetaState {
             let (holder, actor) = (identity.parse(), Some(wire::Holder { identity, serial }));
             match holder {
                 Ok(Identity::Tenant(tenant) | Identity::Writer(tenant))
-                    if self.level() >= Level::TENANT_LIMITS && self.tenants.contains_key(tenant.as_str()) =>
+                    if self.level() >= Level::TENANT_LIMITS
+                        && self.tenant_rows().contains_key(tenant.as_str()) =>
                 {
                     self.record_refusal(tx, tenant.as_str(), actor, act)?;
                 }
@@ -166,7 +167,7 @@ impl MetaState {
 ///
 /// Those of the store.
 pub fn list_audit(
-    state: &MetaState,
+    state: &GuardLayer,
     kv: &dyn KvRead,
     list: &wire::ListAudit,
 ) -> Result<wire::ListAuditReply> {

@@ -4,11 +4,11 @@ use env::KvRead;
 use proto::limits::WORK_PAGE_MAX;
 use proto::{ExtentId, GroupId, wire};
 
-use crate::MetaState;
 use crate::db::error::{Result, corrupt, invalid};
 use crate::db::parse::is_over;
 use crate::db::tables as t;
 use crate::db::tx::row;
+use crate::guards::GuardLayer;
 
 /// The stripes of each extent that are needed. The state may be old: an extent that it releases is released in every later
 /// state, since deleted extents never return and no grant becomes valid again.
@@ -17,7 +17,7 @@ use crate::db::tx::row;
 ///
 /// `InvalidRequest`; `Unavailable` before protection has begun; those of the store.
 pub fn confirm_drops(
-    state: &MetaState,
+    state: &GuardLayer,
     kv: &dyn KvRead,
     confirm: &wire::ConfirmDrops,
 ) -> Result<wire::ConfirmDropsReply> {
@@ -25,11 +25,12 @@ pub fn confirm_drops(
     if confirm.extents.len() > WORK_PAGE_MAX {
         return Err(invalid(format!("at most {WORK_PAGE_MAX} extents are confirmed at once")));
     }
-    let mut reply = wire::ConfirmDropsReply { voters: state.protection.voters.clone(), ..Default::default() };
+    let mut reply =
+        wire::ConfirmDropsReply { voters: state.protection().voters.clone(), ..Default::default() };
     for (place, name) in (0..).zip(&confirm.extents) {
         let (group, extent) = (GroupId(name.group), ExtentId::from_wire(&name.extent)?);
         let profile =
-            state.map.groups().get(&group).and_then(|group| state.map.profiles().get(&group.profile));
+            state.map().groups().get(&group).and_then(|group| state.map().profiles().get(&group.profile));
         let key = t::extent_key(group, extent);
         let needed = if state.may_become_successor(extent) {
             u32::MAX

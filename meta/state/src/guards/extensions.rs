@@ -12,14 +12,14 @@ use proto::text::quoted;
 use proto::{Timestamp, wire};
 
 use super::audit::Act;
-use crate::MetaState;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
+use crate::guards::GuardLayer;
 
 /// The counts that one tick records.
 const COUNTS_PER_TICK: usize = 256;
 
-impl MetaState {
+impl GuardLayer {
     /// Whether a tick that is proposed at `wall` has counts to record.
     pub fn has_extensions_to_record(&self, wall: Timestamp) -> bool {
         let now = self.cluster_time().max(self.limit_time(wall));

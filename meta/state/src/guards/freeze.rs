@@ -4,14 +4,14 @@ use proto::{Failure, wire};
 use wire::change_request::Change;
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tx::Tx;
+use crate::guards::GuardLayer;
 use crate::guards::watch::{Effect, caller};
 use crate::tenants::access_keys::check_not_suspended;
 use crate::versions::history;
 
-impl MetaState {
+impl GuardLayer {
     pub(super) fn admit(
         &self,
         tx: &Tx<'_>,
@@ -19,7 +19,7 @@ impl MetaState {
         effect: Effect<'_>,
         actor: &wire::Actor,
     ) -> Result<(), Failure> {
-        self.access_keys.get(&actor.access_key).map_or(Ok(()), check_not_suspended)?;
+        self.access_key_rows().get(&actor.access_key).map_or(Ok(()), check_not_suspended)?;
         let by_operator = tx.caller.as_ref().is_some_and(wire::Holder::is_operator);
         match effect {
             // The restore of a frozen tenant may switch object lock off, if it has found no lock.
@@ -92,7 +92,7 @@ impl MetaState {
             self.check_known(&tenant)?;
             return Ok(vec![tenant]);
         }
-        let deleted = self.ledgers.keys().filter(|name| !self.tenants.contains_key(*name));
-        Ok(self.tenants.keys().chain(deleted).cloned().collect())
+        let deleted = self.ledger_rows().keys().filter(|name| !self.tenant_rows().contains_key(*name));
+        Ok(self.tenant_rows().keys().chain(deleted).cloned().collect())
     }
 }

@@ -10,16 +10,14 @@
 //! A former key encrypts no version in any bucket, so it can be erased alone. When operators bring such a version back, its key
 //! passes to the present tenant.
 
-use env::StorageError;
 use proto::{ErrorCode, Level, TenantId, Timestamp, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, refuse};
-use crate::db::tables as t;
-use crate::db::tx::Tx;
+use crate::db::tx::{Notice, Tx};
+use crate::guards::GuardLayer;
 
-impl MetaState {
+impl GuardLayer {
     pub(crate) fn create_tenant(&mut self, tx: &mut Tx<'_>, create: wire::CreateTenant) -> Result<Outcome> {
         let name = create.tenant.as_str();
         if self.add_tenant(tx, name)? && self.level() >= Level::IDENTITIES {
@@ -32,30 +30,24 @@ impl MetaState {
 
     /// The one way in which a tenant is removed. Its buckets are gone, or a task empties them.
     pub(crate) fn forget_tenant(&mut self, tx: &mut Tx<'_>, name: &str) -> Result<()> {
-        let id = self.tenant(name)?.id;
+        self.tenant(name)?;
         self.forget_access_keys(tx, name);
         self.leave_tombstone(tx, name)?;
-        self.end_credentials(tx, name, tx.now)?;
-        tx.delete(t::TENANTS, t::number_key(id));
-        self.tenants.remove(name);
+        self.end_credentials(tx, name, tx.now);
+        self.remove_tenant_row(tx, name);
         Ok(())
     }
 
     /// Ends the certificates, members and invitations of a tenant, so that they open no other tenant of its name.
-    pub(crate) fn end_credentials(
-        &mut self,
-        tx: &mut Tx<'_>,
-        name: &str,
-        now: Timestamp,
-    ) -> Result<(), StorageError> {
-        self.forget_roster(tx, name)?;
+    pub(crate) fn end_credentials(&mut self, tx: &mut Tx<'_>, name: &str, now: Timestamp) {
+        tx.notices.push(Notice::MembersEnd { tenant: name.to_owned() });
         self.revoke_tenant(tx, name, now);
-        Ok(())
     }
 
     /// Whether this row of a later state has the tombstone of a tenant that still exists here.
     pub fn lacks_removal(&self, later: &wire::TenantKeys) -> bool {
-        self.tenants.contains_key(&later.tenant) && later.removed_ms > self.keys_of(&later.tenant).removed_ms
+        self.tenant_rows().contains_key(&later.tenant)
+            && later.removed_ms > self.keys_of(&later.tenant).removed_ms
     }
 
     pub(crate) fn delete_tenant(&mut self, tx: &mut Tx<'_>, delete: wire::DeleteTenant) -> Result<Outcome> {

@@ -9,9 +9,9 @@ use proto::{TenantId, Timestamp, wire};
 use wire::outcome::Outcome;
 
 use super::activity;
-use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::tx::Tx;
+use crate::guards::GuardLayer;
 use crate::guards::audit::Act;
 use crate::tenants::ledger::{counts, first_hour, sum};
 
@@ -51,7 +51,7 @@ fn limit_of(limit: wire::LossLimit) -> Option<wire::LossLimit> {
     limit.versions.or(limit.bytes).map(|_| limit)
 }
 
-impl MetaState {
+impl GuardLayer {
     /// Counts the losses of a command that was carried out. They may raise the alarm, freeze the tenant, or suspend a key.
     pub(super) fn count_losses(
         &mut self,
@@ -60,7 +60,8 @@ impl MetaState {
         actor: &wire::Actor,
         lost: wire::Quantity,
     ) -> Result<()> {
-        let usage = self.tenants.get(tenant).and_then(|row| self.usage.get(&TenantId(row.id)));
+        let usage =
+            self.tenant_rows().get(tenant).and_then(|row| self.usage_by_tenant().get(&TenantId(row.id)));
         let mut stored = lost;
         stored.add(usage.map_or_else(Default::default, |usage| wire::Quantity {
             versions: usage.objects,
@@ -124,9 +125,9 @@ impl MetaState {
         id: &str,
         lost: wire::Quantity,
     ) -> Option<wire::LossLimit> {
-        let (limit, now) = (self.access_keys.get(id)?.limit?, tx.now);
+        let (limit, now) = (self.access_key_rows().get(id)?.limit?, tx.now);
         self.change_access_key(tx, id, |key| add(&mut key.losses, now, lost, wire::Quantity::default()));
-        limit.is_exceeded_by(sum(&self.access_keys.get(id)?.losses, now)).then_some(limit)
+        limit.is_exceeded_by(sum(&self.access_key_rows().get(id)?.losses, now)).then_some(limit)
     }
 
     /// Raises the alarm, or corrects an open one that names another actor. An intruder's first losses may only have added the
@@ -202,7 +203,8 @@ impl MetaState {
 
     /// Without this, a key whose limit has frozen the tenant would freeze it again with its next deletion.
     pub(super) fn forget_losses_of_keys(&mut self, tx: &mut Tx<'_>, tenant: &str) {
-        let keys = self.access_keys.values().filter(|key| key.tenant == tenant && !key.losses.is_empty());
+        let keys =
+            self.access_key_rows().values().filter(|key| key.tenant == tenant && !key.losses.is_empty());
         for id in keys.map(|key| key.id.clone()).collect::<Vec<_>>() {
             self.change_access_key(tx, &id, |key| key.losses.clear());
         }

@@ -2,18 +2,22 @@
 //!
 //! | module | rule |
 //! | --- | --- |
+//! | [`watch`] | each change of a tenant is admitted before its handler, and counted afterwards |
+//! | [`freeze`] | a frozen tenant loses no version |
+//! | [`losses`], [`activity`] | the losses of 24 hours raise the alarm, which names their cause |
+//! | [`purge`] | a deleted version stays for its whole grace, unless disks are proven to be full |
 //! | [`time`] | cluster time needs the signatures of a majority, and its jumps end no retention |
-//! | [`lock`] | a locked version is not deleted |
-//! | [`deleted`], [`undelete`], [`purge`] | a deleted version can be restored during its grace |
-//! | [`changes`] | operators sign the changes that weaken protection |
+//! | [`requests`] | operators sign the changes that weaken protection |
 //! | [`revocations`] | one operator can stop a client, but no server, node or other operator |
+//! | [`identity`] | a new tenant inherits nothing from a removed one of its name |
 //! | [`audit`] | administrative acts leave a chain of records |
-//! | [`allowance`] | a tenant adds a limited number of bytes to the audit on one day |
-//! | [`extensions`] | retentions that only become longer are counted |
+//! | [`allowance`], [`extensions`] | a tenant adds a limited number of bytes to the audit on one day |
 //! | [`drops`] | a node learns from each server which shards are still needed |
-//! | [`successor`] | a snapshot achieves nothing that commands could not |
 //!
-//! The state machine takes signatures for genuine. Each server verifies them before it stores an entry: see [`Approval::Signatures`](proto::commands::Approval).
+//! [Object lock](crate::versions::lock) is a part of the versions, so that no layer can remove a version without asking it.
+//!
+//! The state machine takes signatures for genuine. Each server verifies them before it stores an entry: see
+//! [`Approval::Signatures`](proto::commands::Approval).
 
 pub mod activity;
 pub(crate) mod allowance;
@@ -26,40 +30,58 @@ pub(crate) mod losses;
 pub mod purge;
 pub(crate) mod requests;
 pub(crate) mod revocations;
+#[cfg(test)]
+mod testing;
 pub mod time;
 pub mod watch;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use env::{KvRead, StorageError};
 use proto::limits::DAY_MS;
-use proto::{Identity, Serial, wire};
+use proto::{CommandId, Identity, Serial, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
+use crate::db::cow::CopyOnWrite;
 use crate::db::error::Result;
 use crate::db::pending::Pending;
 use crate::db::tables as t;
-use crate::db::tx::{Tx, for_each_row, load_rows, row};
+use crate::db::tx::{Tx, for_each_row, load_rows};
+use crate::guards::requests::Request;
+use crate::versions::VersionLayer;
 
 /// The longest retention, until operators set another one.
 const LONGEST_RETENTION_MS: u64 = 400 * DAY_MS;
 
-impl MetaState {
-    pub(crate) fn load_protection(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
-        *self.protection = row(kv, t::PROTECTION, &t::totals_key())?.unwrap_or_default();
+/// The signed requests and the revoked certificates, and the layers below.
+#[derive(Clone, Debug, Default)]
+pub struct GuardLayer {
+    below: VersionLayer,
+    requests: CopyOnWrite<BTreeMap<CommandId, Request>>,
+    revoked: CopyOnWrite<BTreeSet<Serial>>,
+}
+
+stands_on!(GuardLayer, VersionLayer);
+
+impl GuardLayer {
+    /// Reads the memory of this layer, and of those below it.
+    pub(crate) fn load(kv: &dyn KvRead) -> Result<Self, StorageError> {
+        let mut layer = Self { below: VersionLayer::load(kv)?, ..Self::default() };
         load_rows(kv, t::CHANGES, |signed| {
-            let (id, request) = requests::Request::parse(signed)?;
-            self.requests.insert(id, request);
+            let (id, request) = Request::parse(signed)?;
+            layer.requests.insert(id, request);
             Ok(())
         })?;
         for_each_row(kv, t::REVOKED, t::whole_table(), |_, serial| {
-            self.revoked.insert(Serial::new(&serial));
+            layer.revoked.insert(Serial::new(&serial));
             Ok(())
-        })
+        })?;
+        Ok(layer)
     }
 
     /// The revoked certificates.
-    pub fn revoked(&self) -> impl ExactSizeIterator<Item = &Serial> {
-        self.revoked.iter()
+    pub fn revoked(&self) -> &BTreeSet<Serial> {
+        &self.revoked
     }
 
     /// The state of protection, for operators.
@@ -69,13 +91,13 @@ impl MetaState {
             has_ledgers: self.has_ledgers(),
             keys,
             keys_total,
-            safeguards: Some(self.protection.safeguards?),
-            held_back_ms: self.protection.held_back_ms,
+            safeguards: Some(self.protection().safeguards?),
+            held_back_ms: self.protection().held_back_ms,
             deleted_versions: self.totals.deleted_versions,
             deleted_bytes: self.totals.deleted_bytes,
             full_ms: self.full_ms(),
             changes_waiting: u32::try_from(self.waiting_changes().count()).unwrap_or(u32::MAX),
-            alarm: self.protection.alarm.clone(),
+            alarm: self.protection().alarm.clone(),
             ..Default::default()
         })
     }
@@ -113,7 +135,7 @@ impl MetaState {
         voters: Vec<u64>,
         pending: &mut Pending,
     ) -> Result<(), StorageError> {
-        if !self.is_protected() || self.protection.voters == voters {
+        if !self.is_protected() || self.protection().voters == voters {
             return Ok(());
         }
         let mut tx = Tx::new(kv, pending, index, self.cluster_time());

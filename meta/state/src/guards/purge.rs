@@ -13,11 +13,11 @@ use wire::OnFullDisks;
 use wire::outcome::Outcome;
 
 use super::audit::Act;
-use crate::MetaState;
 use crate::db::error::{Result, corrupt, invalid, refuse};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, row};
 use crate::globals::bounds::{EXTENTS_PER_COMMAND, ROW_BYTES_PER_EXTENT};
+use crate::guards::GuardLayer;
 use crate::versions::deleted::row_bytes;
 
 /// The rows of a queue that one scan reads. An early purge takes them from one tenant at a time.
@@ -52,7 +52,7 @@ impl Purged {
     }
 }
 
-impl MetaState {
+impl GuardLayer {
     /// Decides on the next purge, for a command that is proposed at `wall`.
     ///
     /// # Errors
@@ -137,7 +137,7 @@ impl MetaState {
     }
 
     pub(crate) fn full_ms(&self) -> u64 {
-        self.protection.full.as_ref().map_or(0, |full| full.time_ms)
+        self.protection().full.as_ref().map_or(0, |full| full.time_ms)
     }
 
     pub(crate) fn purge(&mut self, tx: &mut Tx<'_>, purge: wire::Purge) -> Result<Outcome> {
@@ -240,15 +240,14 @@ impl MetaState {
 
     /// Removes the ledger and the activity of a deleted tenant when its last row is purged.
     pub(crate) fn forget_deleted_tenant(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
-        let is_in_use =
-            self.tenants.contains_key(tenant) || self.tasks.active().any(|task| task.tenant == tenant);
+        let is_in_use = self.tenant_rows().contains_key(tenant)
+            || self.tasks().active().any(|task| task.tenant == tenant);
         if !is_in_use && self.ledger(tenant).is_some_and(|ledger| ledger.row_bytes == 0) {
             let base = t::tenant_key(tenant, &[]);
             for (key, _) in tx.scan(t::ACTIVITY, &KeyRange::prefix(&base), usize::MAX)? {
                 tx.delete(t::ACTIVITY, key);
             }
-            tx.delete(t::LEDGERS, base);
-            self.ledgers.remove(tenant);
+            self.remove_ledger(tx, tenant);
         }
         Ok(())
     }
@@ -337,7 +336,7 @@ fn deleted_row(kv: &dyn KvRead, key: &[u8], deleted_ms: u64) -> Result<wire::Obj
 ///
 /// `NoSuchTenant`, `UpgradeNeeded`; those of the store.
 pub fn plan_purge(
-    state: &MetaState,
+    state: &GuardLayer,
     kv: &dyn KvRead,
     plan: &wire::PlanPurge,
 ) -> Result<wire::PlanPurgeReply> {

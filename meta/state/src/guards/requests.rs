@@ -2,17 +2,17 @@
 //!
 //! A signed change may concern any layer, so [`apply`](crate::apply::approvals) counts its signatures and carries it out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{CommandId, Identity, InvalidInput, Timestamp, wire};
 use wire::ChangeRequest;
 use wire::change_request::Change;
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::guards::GuardLayer;
 
 /// A change with its signatures.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,7 +33,12 @@ impl Request {
     }
 }
 
-impl MetaState {
+impl GuardLayer {
+    /// All stored requests, by id.
+    pub(crate) fn requests(&self) -> &BTreeMap<CommandId, Request> {
+        &self.requests
+    }
+
     /// The changes that wait for a second signature.
     pub fn waiting_changes(&self) -> impl Iterator<Item = &wire::SignedChange> {
         let open = self.requests.iter().filter(|(id, _)| self.cluster_time() <= ChangeRequest::lapses(**id));

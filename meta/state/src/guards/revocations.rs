@@ -7,15 +7,15 @@ use proto::limits::{REVOKED_MAX, UNWITNESSED_MS_MAX};
 use proto::{ErrorCode, Identity, Level, Serial, Timestamp, wire};
 use wire::change_request::Change;
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::guards::GuardLayer;
 
-impl MetaState {
+impl GuardLayer {
     pub(super) fn is_revoked(&self, holder: &wire::Holder) -> bool {
         let (serial, until_ms) =
-            (Serial::new(&holder.serial), self.protection.revoked_holders.get(&holder.identity));
+            (Serial::new(&holder.serial), self.protection().revoked_holders.get(&holder.identity));
         self.revoked.contains(&serial) || until_ms.is_some_and(|ms| serial.issued().as_millis() <= *ms)
     }
 
@@ -27,7 +27,7 @@ impl MetaState {
         let (listed, is_harmless) = match change {
             Change::Revoke(serial) => (self.revoked.len(), Serial::new(serial).is_of_client()),
             Change::RevokeHolder(revoke) => (
-                self.protection.revoked_holders.len(),
+                self.protection().revoked_holders.len(),
                 revoke
                     .identity
                     .parse()
@@ -56,7 +56,7 @@ impl MetaState {
     }
 
     pub(crate) fn revoke_holder(&mut self, tx: &mut Tx<'_>, revoke: &wire::RevokeHolder) -> Result<()> {
-        let others = self.protection.revoked_holders.keys().filter(|holder| **holder != revoke.identity);
+        let others = self.protection().revoked_holders.keys().filter(|holder| **holder != revoke.identity);
         check_revocation(&Change::RevokeHolder(revoke.clone()), tx.caller.as_ref(), others.count())?;
         if revoke.until_ms == 0 || revoke.until_ms > tx.now.as_millis().saturating_add(UNWITNESSED_MS_MAX) {
             return Err(invalid(format!("name a time after 1970, and not after cluster time {}", tx.now)));
@@ -75,7 +75,7 @@ impl MetaState {
 
     /// Revokes the certificates of a tenant that is deleted, so that they do not open a new tenant of that name.
     pub(crate) fn revoke_tenant(&mut self, tx: &mut Tx<'_>, tenant: &str, now: Timestamp) {
-        let has_room = self.protection.revoked_holders.len() < REVOKED_MAX / 2;
+        let has_room = self.protection().revoked_holders.len() < REVOKED_MAX / 2;
         if self.level() >= Level::RECOVERY && self.is_protected() && has_room {
             // A wrong cluster time would also revoke the certificates of the next tenant.
             let until_ms = self.settled_time_at(now).as_millis();

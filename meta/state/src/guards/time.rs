@@ -11,10 +11,10 @@ use proto::{Identity, Level, wire};
 use wire::outcome::Outcome;
 
 use super::audit::Act;
-use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::parse::TIME_MS_MAX;
 use crate::db::tx::Tx;
+use crate::guards::GuardLayer;
 
 /// Jumps of this length in all count as ordinary time within each [`JUMPS_WINDOW_MS`].
 pub const JUMPS_MS_MAX: u64 = DAY_MS;
@@ -24,10 +24,10 @@ const ELAPSED_ERROR_MS: u64 = 5_000;
 /// Operators set cluster time back by at least this much, so that the ids in use are too far ahead to be accepted afterwards.
 const SET_BACK_MS_MIN: u64 = 2 * GRANT_MS;
 
-impl MetaState {
+impl GuardLayer {
     /// Whether cluster time goes back to this time once a majority has signed it.
     pub fn may_go_back_to(&self, time_ms: u64) -> bool {
-        let (from_ms, now_ms) = (self.protection.set_back_to_ms, self.totals.cluster_time_ms);
+        let (from_ms, now_ms) = (self.protection().set_back_to_ms, self.totals.cluster_time_ms);
         self.undoes_jump(time_ms)
             || from_ms > 0 && (from_ms..now_ms.saturating_sub(SET_BACK_MS_MIN)).contains(&time_ms)
     }
@@ -35,7 +35,7 @@ impl MetaState {
     /// Whether a time lies within the last jump. The servers have signed no such time before the jump or after it, so a leader
     /// has no old signatures with which it could undo a jump that was real.
     pub(crate) fn undoes_jump(&self, time_ms: u64) -> bool {
-        let end_ms = self.protection.jumped_to_ms.saturating_sub(UNWITNESSED_MS_MAX);
+        let end_ms = self.protection().jumped_to_ms.saturating_sub(UNWITNESSED_MS_MAX);
         (self.settled_time().as_millis()..end_ms).contains(&time_ms)
     }
 
@@ -48,14 +48,14 @@ impl MetaState {
 
     /// The time that a majority of the voters has signed.
     pub fn majority_time(&self, clocks: &[wire::Testimony]) -> Option<u64> {
-        let voters = &self.protection.voters;
+        let voters = &self.protection().voters;
         self.time_of_servers(clocks, voters.len() / 2 + 1, |id| voters.contains(&id))
     }
 
     /// The time that two servers have signed, or the only server of a cluster that never had more.
     pub(crate) fn seconded_time(&self, testimonies: &[wire::Testimony]) -> Option<u64> {
-        let needed = 1 + usize::from(self.protection.has_several_witnesses);
-        self.time_of_servers(testimonies, needed, |id| !self.protection.former_members.contains(&id))
+        let needed = 1 + usize::from(self.protection().has_several_witnesses);
+        self.time_of_servers(testimonies, needed, |id| !self.protection().former_members.contains(&id))
     }
 
     /// The latest time that `needed` different metadata servers have reached.
@@ -93,14 +93,13 @@ impl MetaState {
         self.totals.cluster_time_ms = self.totals.cluster_time_ms.max(time_ms);
         let held_ms = if is_seconded {
             let jump_ms = step_ms.saturating_sub(witness.elapsed_ms.saturating_add(ELAPSED_ERROR_MS));
-            held_of_jump(&mut self.protection, jump_ms, retention_ms)
+            self.change_protection(tx, |row| held_of_jump(row, jump_ms, retention_ms))
         } else {
             // The only voter may have removed the others itself.
             step_ms
         };
         let is_undoable = is_seconded && held_ms > 0 && self.level() >= Level::RECOVERY;
         tx.now = self.cluster_time();
-        self.sample_tenants(tx, self.totals.cluster_time_ms - gain_ms)?;
         self.change_protection(tx, |row| {
             row.time = Some(wire::Witnessed { time_ms, testimonies: witness.clocks });
             row.retention_ms_min = retention_ms;
@@ -160,7 +159,7 @@ impl MetaState {
     fn end_leases(&mut self, tx: &mut Tx<'_>) -> Result<()> {
         let now_ms = tx.now.as_millis();
         self.change_protection(tx, |row| row.command_ms_min = now_ms);
-        let groups: Vec<_> = self.map.groups().values().cloned().collect();
+        let groups: Vec<_> = self.map().groups().values().cloned().collect();
         for mut group in groups {
             let epoch = proto::Epoch(group.epoch.0.saturating_add(1));
             group.epoch = epoch;
@@ -186,7 +185,7 @@ impl MetaState {
         self.lower_disk_events(tx);
         // These requests would not lapse.
         self.reject_requests(tx, |id, _| id.made().as_millis() > now_ms);
-        for tenant in self.ledgers.keys().cloned().collect::<Vec<_>>() {
+        for tenant in self.ledger_rows().keys().cloned().collect::<Vec<_>>() {
             self.change_ledger(tx, &tenant, |ledger| {
                 ledger.frozen.iter_mut().for_each(|frozen| lower(&mut frozen.since_ms));
                 ledger.alarm.iter_mut().for_each(|alarm| lower(&mut alarm.began_ms));
@@ -199,7 +198,7 @@ impl MetaState {
     }
 
     pub(crate) fn release_time(&mut self, tx: &mut Tx<'_>, ms: u64) -> Result<()> {
-        let held_ms = self.protection.held_back_ms;
+        let held_ms = self.protection().held_back_ms;
         let left_ms = held_ms
             .checked_sub(ms)
             .ok_or_else(|| invalid(format!("only {} are held back", Period(held_ms))))?;

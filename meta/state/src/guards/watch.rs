@@ -1,26 +1,18 @@
-//! Notices, stops and undoes an attack on a tenant, from level 3 on. `docs/protection.md` describes it for operators.
+//! Watches each change of a tenant, from level 3 on. `docs/protection.md` describes the effects for operators.
 //!
-//! | module | subject |
-//! | --- | --- |
-//! | [`ledger`] | one row for each tenant, with its deleted bytes, its freeze, its limit and its alarm |
-//! | [`freeze`] | a frozen tenant loses no version |
-//! | [`losses`] | the losses of 24 hours raise the alarm, and reach limits |
-//! | [`activity`] | the changes of each actor, by the hour |
-//! | [`history`] | the earlier settings of buckets, and the earlier tags and locks of versions |
-//! | `past` | the versions that a key had at a time |
-//! | [`restore`] | the task that restores a tenant to a point in time |
-//!
-//! Every change of a tenant passes [`MetaState::watched`], which asks the freeze before the handler, and counts afterwards.
+//! An intruder uses the same commands as the tenant's programs, so no single handler can be trusted to notice him. Instead, each
+//! handler runs between two steps. [`begin_watch`](GuardLayer::begin_watch) asks the [freeze](super::freeze).
+//! [`end_watch`](GuardLayer::end_watch) keeps the replaced settings, and counts the [activity](super::activity) and the
+//! [losses](super::losses). So an alarm or a limit takes effect in the same entry of the log, on all servers.
 
 use proto::commands::AuditContext;
 use proto::{BucketId, TaskId, wire};
 use wire::command::Action;
-use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tx::{Tally, Tx};
-use crate::versions::history;
+use crate::guards::GuardLayer;
+use crate::versions::history::{self, BucketState};
 
 /// The way in which a command changes a tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +37,19 @@ pub(super) enum Effect<'a> {
     Administers,
     /// The cluster goes on with a deletion that was accepted earlier.
     Continues,
+}
+
+/// A change of a tenant between its admission and its record.
+pub(crate) struct Watch {
+    tenant: String,
+    actor: wire::Actor,
+    /// The buckets that the command may change, as they were before it.
+    buckets: Vec<(String, BucketState)>,
+    /// The entry for the history. Changes of objects have none, since their versions tell the story.
+    event: Option<wire::Event>,
+    /// The event concerns the tenant itself, and not only its buckets.
+    is_of_tenant: bool,
+    counts_losses: bool,
 }
 
 /// The tenant in whose name a request writes, if that takes space on disks or metadata servers.
@@ -93,42 +98,49 @@ fn requested_effect(action: &Action) -> Option<(&str, Effect<'_>)> {
     })
 }
 
-impl MetaState {
-    /// Calls the handler of an action. A change of a tenant is checked before, and recorded afterwards.
-    pub(crate) fn watched(
-        &mut self,
-        tx: &mut Tx<'_>,
-        action: Action,
-        handler: impl FnOnce(&mut Self, &mut Tx<'_>, Action) -> Result<Outcome>,
-    ) -> Result<Outcome> {
-        let Some((tenant, effect)) = self.effect(&action).filter(|_| self.has_ledgers()) else {
-            return handler(self, tx, action);
-        };
-        let (tenant, actor) = (tenant.to_owned(), self.actor(tx, &action, tenant));
-        self.admit(tx, &tenant, effect, &actor)?;
-        let counts_losses = effect != Effect::Restores;
-        let buckets = match effect {
-            Effect::DeletesBuckets("") => self.bucket_names(&tenant).map(str::to_owned).collect(),
+impl GuardLayer {
+    /// Admits a command that changes a tenant, and notes what [`end_watch`](Self::end_watch) needs. `None` for other commands.
+    pub(crate) fn begin_watch(&self, tx: &Tx<'_>, action: &Action) -> Result<Option<Watch>> {
+        if !self.has_ledgers() {
+            return Ok(None);
+        }
+        let Some((tenant, effect)) = self.effect(action) else { return Ok(None) };
+        let actor = self.actor(tx, action, tenant);
+        self.admit(tx, tenant, effect, &actor)?;
+
+        let names = match effect {
+            Effect::DeletesBuckets("") => self.bucket_names(tenant).collect(),
             Effect::Configures(bucket) | Effect::Withdraws(bucket) | Effect::DeletesBuckets(bucket) => {
-                vec![bucket.to_owned()]
+                vec![bucket]
             }
             _ => Vec::new(),
         };
+        let mut buckets = Vec::new();
+        for name in names {
+            buckets.push((name.to_owned(), self.bucket_state(tx, tenant, name)?));
+        }
+
         let is_of_tenant =
             matches!(effect, Effect::AddsKey | Effect::Administers | Effect::DeletesBuckets(""));
-        let event = (is_of_tenant || !buckets.is_empty())
-            .then(|| action.audit(AuditContext { by_operator: true, level: self.level() }))
-            .flatten()
-            .map(|text| history::event(tx, actor.clone(), text.name, &text.detail));
-        let before = buckets.iter().map(|bucket| self.bucket_state(tx, &tenant, bucket));
-        let before = before.collect::<Result<Vec<_>>>()?;
+        let mut event = None;
+        if is_of_tenant || !buckets.is_empty() {
+            let text = action.audit(AuditContext { by_operator: true, level: self.level() });
+            event = text.map(|text| history::event(tx, actor.clone(), text.name, &text.detail));
+        }
+        let counts_losses = effect != Effect::Restores;
+        Ok(Some(Watch { tenant: tenant.to_owned(), actor, buckets, event, is_of_tenant, counts_losses }))
+    }
 
-        let outcome = handler(self, tx, action)?;
-
+    /// Records the effects of a command whose handler has succeeded. Its losses may raise the alarm, or freeze the tenant.
+    pub(crate) fn end_watch(&mut self, tx: &mut Tx<'_>, watch: Option<Watch>) -> Result<()> {
+        let Some(Watch { tenant, actor, buckets, event, is_of_tenant, counts_losses }) = watch else {
+            return Ok(());
+        };
         if let Some(event) = event {
-            for (bucket, before) in buckets.iter().zip(before) {
-                tx.tally.settings +=
-                    u64::from(self.remember_bucket_state(tx, &tenant, bucket, before, &event)?);
+            for (bucket, before) in buckets {
+                if self.remember_bucket_state(tx, &tenant, &bucket, before, &event)? {
+                    tx.tally.settings += 1;
+                }
             }
             if is_of_tenant {
                 self.remember_event(tx, &tenant, event)?;
@@ -141,7 +153,7 @@ impl MetaState {
         if tally.lost.versions > 0 && counts_losses {
             self.count_losses(tx, &tenant, &actor, tally.lost)?;
         }
-        Ok(outcome)
+        Ok(())
     }
 
     /// Counts the effects of a member's undelete like those of a client, since the member's account may be stolen.
@@ -163,16 +175,16 @@ impl MetaState {
     /// Whether a freeze, or the suspension of the access key, may refuse the action.
     pub fn is_restricted(&self, action: &Action, access_key: &str) -> bool {
         self.changed_tenant(action).is_some_and(|tenant| self.is_frozen(tenant))
-            || self.access_keys.get(access_key).is_some_and(|key| key.suspended_ms != 0)
+            || self.access_key_rows().get(access_key).is_some_and(|key| key.suspended_ms != 0)
     }
 
     fn effect<'a>(&'a self, action: &'a Action) -> Option<(&'a str, Effect<'a>)> {
         match action {
             Action::Expire(expire) => Some((self.names_of(BucketId(expire.bucket))?.0, Effect::Removes)),
-            Action::Clear(clear) => Some((&self.tasks.get(TaskId(clear.task))?.tenant, Effect::Continues)),
+            Action::Clear(clear) => Some((&self.tasks().get(TaskId(clear.task))?.tenant, Effect::Continues)),
             Action::DeleteAccessKey(wire::DeleteAccessKey { id, .. })
             | Action::SetAccessKey(wire::SetAccessKey { id, .. }) => {
-                Some((&self.access_keys.get(id)?.tenant, Effect::Administers))
+                Some((&self.access_key_rows().get(id)?.tenant, Effect::Administers))
             }
             _ => requested_effect(action),
         }
@@ -184,7 +196,7 @@ impl MetaState {
         match action {
             Action::Expire(_) => of_cluster("expiry rules".to_owned()),
             Action::Clear(clear) => of_cluster(format!("task {}", clear.task)),
-            _ if self.access_keys.get(&tx.access_key).is_some_and(|key| key.tenant == tenant) => {
+            _ if self.access_key_rows().get(&tx.access_key).is_some_and(|key| key.tenant == tenant) => {
                 wire::Actor { access_key: tx.access_key.clone(), ..Default::default() }
             }
             _ => caller(tx),

@@ -5,10 +5,10 @@ use proto::limits::DAMAGE_MS;
 use proto::{DiskId, GroupId, NodeId, Timestamp, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, broken, invalid};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
+use crate::map::MapLayer;
 use crate::map::tasks::{Ending, describe};
 
 /// Why a retired disk is down.
@@ -18,7 +18,7 @@ pub(crate) const RETIRED: &str = "it is retired: take it out of the node's confi
 const FORGOTTEN_MAX: usize = 512;
 const READ_MAX: usize = 16 * 1024;
 
-impl MetaState {
+impl MapLayer {
     /// Sets the administrative state of disks that exist. Retired disks stay retired.
     pub(crate) fn set_duty(
         &mut self,

@@ -9,10 +9,10 @@ use proto::{DiskId, wire};
 use wire::DiskEventKind;
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, for_each_row};
+use crate::map::MapLayer;
 
 /// The events of one kind that are kept.
 const EVENTS_MAX: usize = 8;
@@ -31,7 +31,7 @@ pub(crate) fn load(kv: &dyn KvRead) -> Result<BTreeMap<DiskId, wire::DiskHistory
     Ok(histories)
 }
 
-impl MetaState {
+impl MapLayer {
     /// The history of a disk, if anything has been noted.
     pub fn disk_history(&self, disk: DiskId) -> Option<&wire::DiskHistory> {
         self.disk_histories.get(&disk)

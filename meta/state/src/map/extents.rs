@@ -3,16 +3,16 @@
 //! Repairs and moves work on extents, and need not know the objects. So the map counts each extent, with the slots that it misses.
 //! The layers above say when one is added, and when nothing owns it any more.
 
-use env::{KvRead, StorageError};
+use env::StorageError;
 use placement::Group;
 use proto::{ExtentId, GroupId, wire};
 
-use crate::MetaState;
 use crate::db::error::{Result, corrupt};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::map::MapLayer;
 
-impl MetaState {
+impl MapLayer {
     /// Moves extents that are no longer reachable to the garbage, with their successors.
     pub(crate) fn retire_extents(&mut self, tx: &mut Tx<'_>, extents: &[wire::ExtentRef]) -> Result<()> {
         for (extent, forwarding) in self.with_successors(&tx.view(), extents.to_vec())? {

@@ -8,11 +8,11 @@ use env::{KvRead, StorageError};
 use proto::wire::{self, ExtentRef, ForwardingRow};
 use proto::{ExtentId, GroupId};
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::parse::is_over;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, row};
+use crate::map::MapLayer;
 use crate::map::extents::{bytes_of, extent_id};
 use crate::map::swaps::end_use;
 
@@ -31,7 +31,7 @@ pub(crate) fn old_of(key: &[u8], row: &ForwardingRow) -> Result<ExtentRef, Stora
     Ok(ExtentRef { id: id.to_wire(), group: group.0, length: bytes_of(&row.new) })
 }
 
-impl MetaState {
+impl MapLayer {
     /// Whether an extent with this id can have a forwarding row. A lookup reads no row that cannot exist.
     pub(crate) fn may_be_forwarded(&self, extent: ExtentId) -> bool {
         self.totals.has_recoded && (self.totals.has_recoded_twice || !extent.is_of_recoding())
@@ -87,7 +87,7 @@ impl MetaState {
                 ExtentRef { id: trace.extent.clone(), group: trace.group, length }
             })),
         };
-        let restoration = self.upkeep.restoration.filter(|_| self.is_salvaging());
+        let restoration = self.upkeep().restoration.filter(|_| self.is_salvaging());
         Ok(wire::TraceExtentReply { current, restored_ms: restoration.map_or(0, |last| last.restored_ms()) })
     }
 

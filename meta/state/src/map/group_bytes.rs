@@ -11,10 +11,10 @@ use placement::Group;
 use proto::limits::DAY_MS;
 use proto::{GroupId, wire};
 
-use crate::MetaState;
 use crate::db::cow::SharedMap;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, for_each_row};
+use crate::map::MapLayer;
 
 /// Samples of the usage that are kept: those of a month.
 const SAMPLES_MAX: usize = 31;
@@ -22,7 +22,7 @@ const SAMPLES_MAX: usize = 31;
 /// Bytes by group. Groups without bytes are left out.
 pub(crate) type GroupBytes = SharedMap<GroupId, u64>;
 
-impl MetaState {
+impl MapLayer {
     /// Bytes of objects in the group.
     pub fn group_bytes(&self, group: GroupId) -> u64 {
         self.group_bytes.get(&group).copied().unwrap_or_default()
@@ -31,6 +31,11 @@ impl MetaState {
     /// The bytes of objects in each slot of the group, without the padding of the last stripes.
     pub fn slot_bytes(&self, group: GroupId) -> u64 {
         self.map.groups().get(&group).map_or(0, |row| self.bytes_per_slot(row, self.group_bytes(group)))
+    }
+
+    /// The bytes of objects in each group that has any.
+    pub(crate) fn all_group_bytes(&self) -> &GroupBytes {
+        &self.group_bytes
     }
 
     /// The part of these bytes of objects that each slot of the group has.
@@ -66,7 +71,7 @@ impl MetaState {
     /// Adds a sample of the usage, if the last one is a day old.
     pub(crate) fn sample_usage(&mut self, tx: &mut Tx<'_>) {
         let time_ms = tx.now.as_millis();
-        if self.upkeep.usage.last().is_some_and(|last| time_ms < last.time_ms.saturating_add(DAY_MS)) {
+        if self.upkeep().usage.last().is_some_and(|last| time_ms < last.time_ms.saturating_add(DAY_MS)) {
             return;
         }
         let groups = self.map.groups().values();

@@ -1,17 +1,17 @@
 //! The one way in which a placement group changes. It checks the invariants of groups, which need no other rows.
 
-use env::{KvRead, StorageError};
+use env::StorageError;
 use placement::{Group, Slot};
 use proto::wire;
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::invariant::Invariant;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::map::MapLayer;
 use crate::map::moves::leftovers;
 
-impl MetaState {
+impl MapLayer {
     /// Puts a group into memory and its table.
     ///
     /// # Errors

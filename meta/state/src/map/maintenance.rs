@@ -11,17 +11,17 @@ use proto::wire::can_stop::Daemons;
 use proto::{ErrorCode, NodeId, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::tx::Tx;
+use crate::map::MapLayer;
 
 /// The longest reason, in bytes.
 const REASON_BYTES_MAX: usize = 200;
 
-impl MetaState {
+impl MapLayer {
     /// The nodes in maintenance.
     pub fn nodes_in_maintenance(&self) -> BTreeSet<NodeId> {
-        self.upkeep.maintenance.iter().map(|row| NodeId(row.node)).collect()
+        self.upkeep().maintenance.iter().map(|row| NodeId(row.node)).collect()
     }
 
     /// Begins a maintenance, or gives a running one a new end.
@@ -92,7 +92,7 @@ impl MetaState {
 /// # Errors
 ///
 /// `StaleNode` when no node has this name.
-pub fn nodes_meant(state: &MetaState, daemons: &Daemons) -> Result<BTreeSet<NodeId>> {
+pub fn nodes_meant(state: &MapLayer, daemons: &Daemons) -> Result<BTreeSet<NodeId>> {
     let nodes = state.map().nodes();
     let named = |name: &str| -> Result<BTreeSet<NodeId>> {
         let (site, rack) = name.split_once('/').map_or((None, name), |(site, rack)| (Some(site), rack));

@@ -7,16 +7,15 @@ use placement::{Difference, Group, to_placement};
 use proto::limits::HEADER_BYTES_MAX;
 use proto::{DiskId, GroupId, NodeId, wire};
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::pages::fill_page;
-use crate::map::{known_node, wrong_map};
+use crate::map::{MapLayer, known_node, wrong_map};
 
 /// A page ends with the row that takes it to this many bytes.
 pub const PAGE_BYTES: usize = HEADER_BYTES_MAX / 4;
 
 /// The cluster map, or a page of it with about `page_bytes`.
-pub fn get_map(state: &MetaState, get: &wire::GetMap, page_bytes: usize) -> wire::GetMapReply {
+pub fn get_map(state: &MapLayer, get: &wire::GetMap, page_bytes: usize) -> wire::GetMapReply {
     let map = state.map();
     let Some(wire::MapPage { after_group, after_disk }) = get.page else {
         return wire::GetMapReply { map: Some(map.into()), next: None };
@@ -47,7 +46,7 @@ pub fn get_map(state: &MetaState, get: &wire::GetMap, page_bytes: usize) -> wire
 ///
 /// `StaleNode` when there is no such node; `Corrupt`.
 pub fn get_node_map(
-    state: &MetaState,
+    state: &MapLayer,
     get: &wire::GetNodeMap,
     source: u64,
     page_bytes: usize,

@@ -1,4 +1,17 @@
-//! Nodes, disks, profiles and placement groups: the commands that change the cluster map, and the queries about it.
+//! Where the bytes are: nodes, disks, placement groups and extents, and the work that keeps them whole.
+//!
+//! This layer knows no tenant and no object. So a repair or a move cannot depend on them, and cannot change them.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | [`register`], [`topology`], [`admin_state`] | nodes and disks, their health, and whether they are in service |
+//! | [`maintenance`], [`disk_history`] | announced absences, and signs of wear |
+//! | [`profiles`], [`groups`], [`moves`] | erasure codes, their groups, and the moves of slots |
+//! | [`extents`], [`group_bytes`] | the extents in each group, and their way to the garbage |
+//! | [`forwarding`], [`swaps`] | the new extents that a recoding has put in the place of old ones |
+//! | [`work`] | the repairs, moves and drops that nodes take, and their reports |
+//! | [`tasks`] | long-running work with its progress |
+//! | [`maps`] | the pages of the map for operators and nodes |
 
 pub(crate) mod admin_state;
 pub(crate) mod disk_history;
@@ -16,19 +29,37 @@ pub mod tasks;
 pub(crate) mod topology;
 pub mod work;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use env::{KvRead, StorageError};
 use placement::{ClusterMap, Group};
-use proto::{ErrorCode, GroupId, NodeId, wire};
+use proto::{DiskId, ErrorCode, GroupId, NodeId, wire};
 
-use crate::MetaState;
+use crate::db::cow::CopyOnWrite;
 use crate::db::error::{Result, corrupt, refuse};
 use crate::db::tables as t;
 use crate::db::tx::{decode, for_each_row, load_rows};
+use crate::globals::GlobalLayer;
+use crate::map::group_bytes::GroupBytes;
+use crate::map::tasks::Tasks;
 use crate::map::work::index::WorkIndex;
 
-pub(crate) fn known_node(state: &MetaState, node: NodeId) -> Result<()> {
+/// The cluster map with the work on it, and the layer below.
+#[derive(Clone, Debug, Default)]
+pub struct MapLayer {
+    below: GlobalLayer,
+    map: CopyOnWrite<ClusterMap>,
+    work: WorkIndex,
+    tasks: CopyOnWrite<Tasks>,
+    group_bytes: GroupBytes,
+    /// The part of `group_bytes` that a recoding has replaced and not released yet.
+    replaced_bytes: GroupBytes,
+    disk_histories: CopyOnWrite<BTreeMap<DiskId, wire::DiskHistory>>,
+}
+
+stands_on!(MapLayer, GlobalLayer);
+
+pub(crate) fn known_node(state: &MapLayer, node: NodeId) -> Result<()> {
     state.require_bootstrapped()?;
     if state.map().nodes().contains_key(&node) {
         return Ok(());
@@ -40,7 +71,22 @@ pub(crate) fn wrong_map(error: proto::InvalidInput) -> StorageError {
     corrupt("the map contradicts itself").because(error)
 }
 
-impl MetaState {
+impl MapLayer {
+    /// Reads the memory of this layer, and of those below it.
+    pub(crate) fn load(kv: &dyn KvRead) -> Result<Self, StorageError> {
+        let mut layer = Self { below: GlobalLayer::load(kv)?, ..Self::default() };
+        layer.load_map(kv)?;
+        layer.load_work(kv)?;
+        *layer.disk_histories = disk_history::load(kv)?;
+        for_each_row(kv, t::TASKS, t::whole_table(), |_, value| {
+            layer.tasks.remember(decode(t::TASKS, value)?);
+            Ok(())
+        })?;
+        layer.group_bytes = group_bytes::load(kv, layer.totals.group_bytes_kept)?;
+        layer.replaced_bytes = swaps::load_replaced_bytes(kv)?;
+        Ok(layer)
+    }
+
     pub(crate) fn load_map(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
         let map = &mut self.map;
         load_rows::<wire::Node, _>(kv, t::NODES, |node| {
@@ -55,7 +101,7 @@ impl MetaState {
             work.put_group(None, &group);
             map.put_group(group)
         })?;
-        self.map.set_version(self.totals.map_version);
+        self.map.set_version(self.below.totals.map_version);
         self.map.forget_changes();
         Ok(())
     }
@@ -99,6 +145,6 @@ impl MetaState {
     /// Raises the map's version, once for a command that changed the map.
     pub(crate) fn map_changed(&mut self) {
         self.totals.map_version = self.totals.map_version.saturating_add(1);
-        self.map.set_version(self.totals.map_version);
+        self.map.set_version(self.below.totals.map_version);
     }
 }

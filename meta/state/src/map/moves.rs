@@ -7,13 +7,12 @@ use placement::{Group, Health, Slot, SlotState, apply_move, to_placement};
 use proto::{Detail, DiskId, Epoch, ErrorCode, Failure, GroupId, SlotIndex, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, row};
-use crate::map::wrong_map;
+use crate::map::{MapLayer, wrong_map};
 
-impl MetaState {
+impl MapLayer {
     pub(crate) fn move_slot(&mut self, tx: &mut Tx<'_>, to: wire::MoveSlot) -> Result<Outcome> {
         let slot = wire::slot_index(to.slot)?;
         let group = GroupId(to.group);
@@ -97,7 +96,7 @@ pub fn leftover_disks(kv: &dyn KvRead, group: GroupId) -> Result<BTreeSet<DiskId
 /// # Errors
 ///
 /// Those of the store, and `Corrupt` when the map contradicts itself.
-pub fn to_placement_with_kept(state: &MetaState, kv: &dyn KvRead, group: &Group) -> Result<wire::Placement> {
+pub fn to_placement_with_kept(state: &MapLayer, kv: &dyn KvRead, group: &Group) -> Result<wire::Placement> {
     let map = state.map();
     let mut placement = to_placement(map, group).map_err(wrong_map)?;
     let is_complete =

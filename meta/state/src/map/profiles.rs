@@ -11,11 +11,11 @@ use proto::limits::{BLOCK_BYTES, NAME_BYTES_MAX, SMALL_BYTES_MAX_DEFAULT};
 use proto::{ErrorCode, GroupId, Level, ProfileId, ProfileName, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Error, Result, broken, invalid, refuse};
 use crate::db::parse::next_id;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::map::MapLayer;
 
 /// Most slots per disk. More distinct sets of disks only make it likelier that three failures hit one of them.
 const SLOTS_PER_DISK_MAX: u32 = 1000;
@@ -27,7 +27,7 @@ const GROWTH_STEP: u32 = 256;
 /// Suffix of the names of profiles that serve only the small objects of another profile.
 pub(crate) const SMALL_SUFFIX: &str = ".small";
 
-impl MetaState {
+impl MapLayer {
     pub(crate) fn create_profile(&mut self, tx: &mut Tx<'_>, create: wire::CreateProfile) -> Result<Outcome> {
         let name: ProfileName = create.name.parse()?;
         let known = self.map.profile_named(name.as_str());
@@ -188,6 +188,27 @@ impl MetaState {
         self.totals.next_group = next;
         self.map_changed();
         Ok(())
+    }
+
+    /// Stores a profile with a larger failure domain. Some of its groups may be below their policy then.
+    pub(crate) fn replace_profile(&mut self, tx: &mut Tx<'_>, profile: Profile) -> Result<()> {
+        let groups = self.map.groups().values().filter(|group| group.profile == profile.id());
+        let groups = groups.map(|group| group.id).collect();
+        tx.put(t::PROFILES, t::number_key(profile.id().0), &wire::Profile::from(&profile));
+        self.map.put_profile(profile).map_err(broken)?;
+        self.judge_again(tx, &groups)
+    }
+
+    /// Removes profiles with their groups, which the caller has found empty.
+    pub(crate) fn remove_profiles(&mut self, tx: &mut Tx<'_>, profiles: &[ProfileId], groups: &[Group]) {
+        for group in groups {
+            self.work.forget_idle_group(group.id);
+            tx.delete(t::GROUPS, t::number_key(group.id.0));
+        }
+        for id in profiles {
+            self.map.remove_profile(*id);
+            tx.delete(t::PROFILES, t::number_key(id.0));
+        }
     }
 
     /// A profile, and the one of its small objects.

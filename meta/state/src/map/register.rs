@@ -7,10 +7,10 @@ use placement::{AdminState, Disk, Group, Health, Node, REASON_BYTES_MAX, check_g
 use proto::{DiskId, DiskUuid, ErrorCode, GroupId, Label, Level, NodeId, Timestamp, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, broken, invalid, refuse};
 use crate::db::parse::shortened;
 use crate::db::tx::Tx;
+use crate::map::MapLayer;
 use crate::map::admin_state::RETIRED;
 use crate::map::tasks::describe;
 
@@ -26,7 +26,7 @@ struct Reported {
     failure: String,
 }
 
-impl MetaState {
+impl MapLayer {
     pub(crate) fn register_node(&mut self, tx: &mut Tx<'_>, register: wire::RegisterNode) -> Result<Outcome> {
         let node = parse_node(&register)?;
         let reported = parse_disks(&register.disks)?;

@@ -12,10 +12,10 @@ use bytes::Bytes;
 use env::{KeyRange, KvRead, StorageError};
 use proto::{GroupId, wire};
 
-use crate::MetaState;
 use crate::db::error::corrupt;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, for_each_row};
+use crate::map::MapLayer;
 use crate::map::group_bytes::GroupBytes;
 
 const EVIDENCE: &[u8] = &[0];
@@ -70,10 +70,15 @@ pub(super) fn end_use(tx: &mut Tx<'_>, batch: u64) -> Result<(), StorageError> {
     Ok(())
 }
 
-impl MetaState {
+impl MapLayer {
     /// The bytes of objects that clients read from the group. The kept old extents of recodings are left out.
     pub fn current_bytes(&self, group: GroupId) -> u64 {
         self.group_bytes(group).saturating_sub(self.replaced_bytes.get(&group).copied().unwrap_or(0))
+    }
+
+    /// The bytes of the kept old extents, by group.
+    pub(crate) fn replaced_bytes(&self) -> &GroupBytes {
+        &self.replaced_bytes
     }
 
     /// Counts an old extent that is kept from now on, or no longer.

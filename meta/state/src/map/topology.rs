@@ -6,12 +6,12 @@ use placement::{AdminState, Disk, Health, Node, REASON_BYTES_MAX};
 use proto::{DiskId, Incarnation, InvalidInput, NodeId, Timestamp, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, broken, invalid};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::map::MapLayer;
 
-impl MetaState {
+impl MapLayer {
     /// Sets the health of nodes and disks. Items about an unknown one, or about an earlier run of a node, are ignored: the leader
     /// decided on an older state.
     pub(crate) fn set_health(&mut self, tx: &mut Tx<'_>, set: wire::SetHealth) -> Result<Outcome> {

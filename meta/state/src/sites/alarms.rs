@@ -10,10 +10,10 @@ use super::keys;
 use super::open_point::compliance_ms;
 use super::points::cut;
 use super::rows::{has_same_content, is_open};
-use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
+use crate::sites::SiteLayer;
 use crate::sites::tenant_keys::contradiction;
 
 /// The days whose losses count towards the alarm.
@@ -27,7 +27,7 @@ const TOP_ROWS_MAX: usize = 8;
 /// Each conflict about a lock has these words.
 const LOST_LOCK: &str = "its retention in COMPLIANCE mode";
 
-impl MetaState {
+impl SiteLayer {
     fn today(&self) -> u64 {
         self.totals.cluster_time_ms / DAY_MS
     }

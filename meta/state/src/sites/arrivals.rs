@@ -15,11 +15,11 @@ use wire::outcome::Outcome;
 
 use super::keys;
 use super::rows::from_copy;
-use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::parse::{TIME_MS_MAX, check_precondition};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, row};
+use crate::sites::SiteLayer;
 use crate::tenants::buckets::WriteProfiles;
 use crate::tenants::quota::Usage;
 use crate::versions::commit::{NewExtent, check_attributes, check_content};
@@ -82,7 +82,7 @@ fn check_time(row: &wire::CopyRow, now_ms: u64) -> Result<(), proto::Failure> {
     Err(proto::Failure::new(ErrorCode::InvalidRequest, text))
 }
 
-impl MetaState {
+impl SiteLayer {
     pub(super) fn check_arrival(
         &self,
         tx: &Tx<'_>,

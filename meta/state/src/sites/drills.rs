@@ -8,12 +8,12 @@ use proto::wire::outcome::Outcome;
 use proto::wire::{self, Collection, CopyHead, ObjectRow, SitePhase};
 
 use super::points::point_as_of;
-use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::tx::Tx;
+use crate::sites::SiteLayer;
 use crate::sites::tenant_keys::{has_keys, needs_drill};
 
-impl MetaState {
+impl SiteLayer {
     pub(super) fn watch_keys(
         &mut self,
         tx: &mut Tx<'_>,

@@ -16,12 +16,11 @@ use wire::outcome::Outcome;
 
 use super::keys;
 use super::rows::{own_versions, to_copy};
-use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
 use crate::guards::audit::Act;
-use crate::tenants::row_of;
+use crate::sites::SiteLayer;
 
 const PERIOD_MS: u64 = 12 * HOUR_MS;
 /// The periods that are kept besides the present one.
@@ -36,17 +35,26 @@ pub(crate) fn is_summed(feed: &wire::Feed, name: &RowName) -> bool {
     feed.is_summed || Some(name) <= feed.summed_to.as_ref()
 }
 
-impl MetaState {
+impl SiteLayer {
     fn has_feed(&self) -> bool {
         !self.sites.source.vaults.is_empty()
     }
 
-    /// The feed of a bucket without versions.
-    pub(crate) fn new_feed(&self) -> Option<wire::Feed> {
-        self.has_feed().then(|| wire::Feed { is_summed: true, ..Default::default() })
+    /// A step of `apply`: begins the feeds of the buckets that the command has created. They have no older versions to sum up.
+    pub(crate) fn begin_feeds(&mut self, tx: &mut Tx<'_>, before: &wire::Totals) -> Result<(), StorageError> {
+        if !self.has_feed() {
+            return Ok(());
+        }
+        for id in (before.next_bucket..self.totals.next_bucket).map(BucketId) {
+            if self.bucket_rows().contains_key(&id) {
+                let feed = wire::Feed { is_summed: true, ..Default::default() };
+                self.change_bucket(tx, id, |bucket| bucket.feed = Some(feed))?;
+            }
+        }
+        Ok(())
     }
 
-    /// Enters the changes of a command. A version that only moves between the two tables has not changed.
+    /// A step of `apply`: enters the changes of a command. A version that only moves between the two tables has not changed.
     pub(crate) fn write_feed(&mut self, tx: &mut Tx<'_>) -> Result<(), StorageError> {
         if !self.has_feed() {
             return Ok(());
@@ -66,20 +74,21 @@ impl MetaState {
             })?;
         }
         for (id, changes) in changes {
-            let payer = self.buckets.get(&BucketId(id)).map_or(0, |bucket| self.payer(bucket.tenant));
-            let Some(bucket) = self.buckets.get_mut(&BucketId(id)).filter(|it| it.clearing.is_none()) else {
+            let Some(bucket) = self.bucket_rows().get(&BucketId(id)).filter(|it| it.clearing.is_none())
+            else {
                 continue;
             };
-            let feed = bucket.feed.get_or_insert_default();
+            let payer = self.payer(bucket.tenant);
+            let mut feed = bucket.feed.clone().unwrap_or_default();
             for (name, difference) in changes.into_iter().filter(|(_, sum)| *sum != Digest::default()) {
                 feed.position = feed.position.saturating_add(1);
                 let row = wire::FeedRow { key: name.key.clone(), version: name.version, payer };
                 tx.put(t::FEED, keys::feed(self.sites.source.period, id, feed.position), &row);
-                if is_summed(feed, &name) {
+                if is_summed(&feed, &name) {
                     feed.digest = (Digest::from_wire(&feed.digest) + difference).to_wire();
                 }
             }
-            tx.put(t::BUCKETS, t::number_key(id), bucket);
+            self.change_bucket(tx, BucketId(id), |bucket| bucket.feed = Some(feed))?;
         }
         Ok(())
     }
@@ -120,7 +129,7 @@ impl MetaState {
 
     /// The smallest bucket comes first, so that most buckets soon have a recovery point.
     fn bucket_to_sum(&self) -> Option<BucketId> {
-        let buckets = self.has_feed().then(|| self.buckets.values())?;
+        let buckets = self.has_feed().then(|| self.bucket_rows().values())?;
         let waiting =
             buckets.filter(|it| it.clearing.is_none() && it.feed.as_ref().is_none_or(|feed| !feed.is_summed));
         waiting.min_by_key(|bucket| bucket.objects).map(|bucket| BucketId(bucket.id))
@@ -147,14 +156,12 @@ impl MetaState {
             rows.into_iter().for_each(|(key, _)| tx.delete(t::FEED, key));
         }
         let Some(id) = self.bucket_to_sum() else { return Ok(()) };
-        let bucket = row_of(&mut self.buckets, id)?;
-        let feed = bucket.feed.get_or_insert_default();
+        let mut feed = self.bucket_rows().get(&id).and_then(|bucket| bucket.feed.clone()).unwrap_or_default();
         let (rows, next) = own_versions(&tx.view(), id, feed.summed_to.as_ref(), rows_max * SUMMED_PER_ROW)?;
         let sum = rows.iter().map(|(key, row)| Digest::of(&to_copy(key, row))).sum();
         feed.digest = (Digest::from_wire(&feed.digest) + sum).to_wire();
         (feed.is_summed, feed.summed_to) = (next.is_none(), next);
-        tx.put(t::BUCKETS, t::number_key(id.0), bucket);
-        Ok(())
+        Ok(self.change_bucket(tx, id, |bucket| bucket.feed = Some(feed))?)
     }
 
     pub(crate) fn record_vault(&mut self, tx: &mut Tx<'_>, note: wire::NoteVault) -> Result<Outcome> {
@@ -201,8 +208,8 @@ impl MetaState {
             (row.vaults, row.period, row.dropped_to) =
                 (BTreeMap::new(), row.period + PERIODS_KEPT + 1, Bytes::new());
         });
-        let ids: Vec<_> = self.buckets.keys().copied().collect();
-        Ok(ids.into_iter().try_for_each(|id| self.count(tx, id, |bucket| bucket.feed = None))?)
+        let ids: Vec<_> = self.bucket_rows().keys().copied().collect();
+        Ok(ids.into_iter().try_for_each(|id| self.change_bucket(tx, id, |bucket| bucket.feed = None))?)
     }
 
     fn change_source(&mut self, tx: &mut Tx<'_>, change: impl FnOnce(&mut wire::SourceRow)) {

@@ -8,13 +8,13 @@ use proto::{BucketId, ClusterId, ErrorCode, TenantId};
 use super::open_point::{compliance_ms, enter};
 use super::points::complete;
 use super::rows::{from_copy, own_versions};
-use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::sites::SiteLayer;
 use crate::versions::ObjectEntry;
 
-impl MetaState {
+impl SiteLayer {
     pub(crate) fn follow(&mut self, tx: &mut Tx<'_>, follow: &wire::Follow) -> Result<()> {
         self.check_follow(follow)?;
         if self.phase() == SitePhase::Serving {
@@ -22,10 +22,10 @@ impl MetaState {
             for copy in self.sites.tenants.clone().values().filter(|copy| copy.drops_history) {
                 self.change_tenant_copy(tx, &copy.tenant, |copy| copy.drops_history = false);
             }
-            let versions_total = self.usage.values().map(|usage| usage.objects).sum();
+            let versions_total = self.usage_by_tenant().values().map(|usage| usage.objects).sum();
             self.begin_phase(
                 tx,
-                if self.tenants.is_empty() { SitePhase::Following } else { SitePhase::Converting },
+                if self.tenant_rows().is_empty() { SitePhase::Following } else { SitePhase::Converting },
             );
             self.change_vault(tx, |vault| {
                 vault.walk = Some(wire::Walk { versions_total, ..Default::default() });
@@ -57,11 +57,11 @@ impl MetaState {
                 "a vault that keeps no older points protects against nothing: give it a retention",
             ));
         }
-        if follow.if_empty && (!self.tenants.is_empty() || self.sites.heads.len() > 0) {
+        if follow.if_empty && (!self.tenant_rows().is_empty() || self.sites.heads.len() > 0) {
             return Err(refuse(ErrorCode::NotEmpty, "the cluster is not empty any more: repeat the command"));
         }
         if let Some(task) =
-            self.tasks.active().find(|task| task.kind().is_deletion() || task.kind() == TaskKind::Restore)
+            self.tasks().active().find(|task| task.kind().is_deletion() || task.kind() == TaskKind::Restore)
         {
             return Err(refuse(
                 ErrorCode::Locked,
@@ -77,7 +77,7 @@ impl MetaState {
     }
 
     pub(super) fn continue_conversion(&mut self, tx: &mut Tx<'_>, rows_max: usize) -> Result<()> {
-        let Some(tenant) = self.tenants.values().next().cloned() else {
+        let Some(tenant) = self.tenant_rows().values().next().cloned() else {
             self.begin_phase(tx, SitePhase::Following);
             return Ok(());
         };
@@ -108,8 +108,7 @@ impl MetaState {
             self.change_tenant_copy(tx, &of.tenant, |copy| copy.served_created_ms = tenant.created_ms);
         }
         self.forget_access_keys(tx, &of.tenant);
-        tx.delete(t::TENANTS, t::number_key(tenant.id));
-        self.tenants.remove(&of.tenant);
+        self.remove_tenant_row(tx, &of.tenant);
         self.change_ledger(tx, &of.tenant, |ledger| (ledger.frozen, ledger.alarm) = (None, None));
         self.forget_deleted_tenant(tx, &of.tenant)
     }
@@ -122,8 +121,8 @@ impl MetaState {
             return Ok(());
         }
         self.change_tenant_copy(tx, name, |copy| copy.served_created_ms = 0);
-        if self.tenants.get(name).is_none_or(|tenant| tenant.created_ms != served_ms) {
-            self.end_credentials(tx, name, tx.now)?;
+        if self.tenant_rows().get(name).is_none_or(|tenant| tenant.created_ms != served_ms) {
+            self.end_credentials(tx, name, tx.now);
         }
         Ok(())
     }

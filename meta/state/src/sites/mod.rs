@@ -12,6 +12,7 @@
 //! | [`open_point`] | rows enter and leave the open point |
 //! | [`alarms`] | budgets, mass changes, conflicts and gaps |
 //! | [`drills`] | the wraps that the last drill has opened stay |
+//! | [`tenant_keys`] | the keys of tenants in a vault, and after its take-over |
 //! | [`points`], [`purge`] | points are completed, and expire |
 //! | [`follow`], [`take_over`] | a cluster's buckets become points, and points become buckets |
 
@@ -38,20 +39,28 @@ use proto::{ErrorCode, Failure, ProfileId, Timestamp};
 use wire::command::Action;
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::cow::{CopyOnWrite, SharedMap};
 use crate::db::error::{Result, refuse};
 use crate::db::pages::page_limit;
 use crate::db::tables as t;
 use crate::db::tx::{CHUNK, Tx, decode, for_each_row, row};
-use crate::guards::watch;
+use crate::guards::{GuardLayer, watch};
 use crate::tenants::buckets::WriteProfiles;
 
 pub use arrivals::get_staged;
 pub use open_point::find_missing;
 pub use points::{get_vault, list_points};
-pub use rows::{list_rows, locate_rows};
+pub use rows::list_rows;
 pub use source::{list_collections, read_changes};
+
+/// The part of this cluster as a vault or as its source, and the layers below. This is the whole memory of the state.
+#[derive(Clone, Debug, Default)]
+pub struct SiteLayer {
+    below: GuardLayer,
+    sites: Sites,
+}
+
+stands_on!(SiteLayer, GuardLayer);
 
 /// The rows of the table `sites`.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -81,7 +90,17 @@ impl Sites {
     }
 }
 
-impl MetaState {
+impl SiteLayer {
+    /// Reads the memory of this layer, and of those below it.
+    pub(crate) fn load(kv: &dyn KvRead) -> Result<Self, StorageError> {
+        Ok(Self { below: GuardLayer::load(kv)?, sites: Sites::load(kv)? })
+    }
+
+    /// The table `sites`.
+    pub(crate) fn site_rows(&self) -> &Sites {
+        &self.sites
+    }
+
     /// The settings and the progress of this cluster as a vault.
     pub fn vault(&self) -> &wire::VaultRow {
         &self.sites.vault
@@ -220,7 +239,7 @@ impl MetaState {
 
     /// The profiles of all buckets, and that of the copies in a vault.
     pub fn used_profiles(&self) -> BTreeSet<ProfileId> {
-        self.buckets
+        self.bucket_rows()
             .values()
             .map(|bucket| ProfileId(bucket.profile))
             .chain(self.profile_of_copies())

@@ -14,12 +14,13 @@ use wire::outcome::Outcome;
 use super::arrivals::{Content, check_batch, check_version};
 use super::keys::{self, Queue};
 use super::rows::{from_copy, has_same_content, is_open, latest_row, name_of, to_copy};
-use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::sites::SiteLayer;
 use crate::sites::tenant_keys::{has_valid_keys, tells_of_removal};
 use crate::tenants::{access_keys, changed_rate_limit, public, rules};
+use crate::versions::contents::share;
 
 /// A checked change of one row. A version without `content` keeps the bytes of the old row.
 struct Replacement {
@@ -39,7 +40,7 @@ fn lacks_bytes(old: Option<&ObjectRow>, new: &ObjectRow) -> bool {
     new.version != 0 && old.is_none_or(|old| old.is_missing || !has_same_content(old, new))
 }
 
-impl MetaState {
+impl SiteLayer {
     pub(crate) fn copy_rows(&mut self, tx: &mut Tx<'_>, copy: wire::CopyRows) -> Result<Outcome> {
         let mut head = self.head(&copy.collection)?.clone();
         let of = head.collection().clone();
@@ -48,9 +49,7 @@ impl MetaState {
         for Replacement { key, mut old, mut new, content } in changes {
             match (&mut old, &mut new, content) {
                 (_, Some(new), Some(content)) => self.attach(tx, BucketId(0), &key, new, content)?,
-                (Some(old), Some(new), None) if new.version != 0 && !new.is_missing => {
-                    Self::share(tx, old, new)?
-                }
+                (Some(old), Some(new), None) if new.version != 0 && !new.is_missing => share(tx, old, new)?,
                 _ => {}
             }
             if let Some(new) = new.as_ref().filter(|_| self.has_vault_guards()) {
@@ -225,7 +224,7 @@ fn parse<M: Message + Default>(row: &CopyRow, fits: impl Fn(&M) -> bool) -> Resu
 ///
 /// `QuotaExceeded` when a budget is used up; `InvalidRequest`, `NoSuchBucket`; those of the store.
 pub fn find_missing(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     find: &wire::FindMissing,
 ) -> Result<wire::FindMissingReply> {

@@ -12,10 +12,10 @@ use wire::change_request::Change;
 use wire::outcome::Outcome;
 
 use super::keys;
-use crate::MetaState;
 use crate::db::error::{Result, corrupt, invalid, refuse};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, row};
+use crate::sites::SiteLayer;
 
 /// Makes a text of the source harmless and short.
 pub(super) fn cut(text: &str) -> String {
@@ -73,7 +73,7 @@ pub(super) fn point_as_of(kv: &dyn KvRead, head: &CopyHead, as_of_ms: u64) -> Re
     points.find(|point| !point.as_ref().is_ok_and(|point| point.is_unproven)).transpose()
 }
 
-impl MetaState {
+impl SiteLayer {
     pub(crate) fn mark_copy(&mut self, tx: &mut Tx<'_>, mark: wire::MarkCopy) -> Result<Outcome> {
         let (follow, mut head) = (self.following()?, self.head(&mark.collection)?.clone());
         if mark.bookmark.iter().flat_map(|it| &it.compared_to).any(|name| name.key.len() > KEY_BYTES_MAX) {
@@ -153,7 +153,7 @@ impl MetaState {
 ///
 /// Those of the store.
 pub fn get_vault(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     get: &wire::GetVault,
     wall: Timestamp,
@@ -185,7 +185,7 @@ pub fn get_vault(
 ///
 /// `NoSuchBucket`, `InvalidRequest`; those of the store.
 pub fn list_points(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     list: &wire::ListPoints,
 ) -> Result<wire::ListPointsReply> {

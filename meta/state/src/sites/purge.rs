@@ -9,11 +9,11 @@ use proto::wire::{CopyHead, ObjectRow, RowName, TenantCopy};
 
 use super::keys::{self, Queue};
 use super::points::read_point;
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
 use crate::globals::bounds::EXTENTS_PER_COMMAND;
+use crate::sites::SiteLayer;
 
 /// The rows of a queue that one step reads.
 const CHUNK: usize = 32;
@@ -31,7 +31,7 @@ pub(super) enum Step {
     Head,
 }
 
-impl MetaState {
+impl SiteLayer {
     pub(super) fn next_copy_to_purge(&self, now: Timestamp) -> Option<(&CopyHead, Step)> {
         self.sites.heads.values().find_map(|head| Some((head, self.next_purge_step(head, now)?)))
     }

@@ -2,18 +2,17 @@
 
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError};
-use proto::limits::{COPY_ROWS_MAX, LOCATED_EXTENTS_MAX, OPEN_POINT};
+use proto::limits::OPEN_POINT;
 use proto::prost::Message;
 use proto::wire::{self, Collection, CopyRow, ObjectRow, RowName};
 use proto::{BucketId, ErrorCode};
 
 use super::keys;
-use crate::MetaState;
-use crate::db::error::{Error, Result, invalid, refuse};
+use crate::db::error::{Result, refuse};
 use crate::db::pages::Cursor;
 use crate::db::tables as t;
 use crate::db::tx::{CHUNK, decode, row};
-use crate::features::get::get_object;
+use crate::sites::SiteLayer;
 use crate::versions::describe;
 use crate::versions::older::{Versions, numbered_version};
 
@@ -139,7 +138,7 @@ pub(super) fn has_same_content(one: &ObjectRow, other: &ObjectRow) -> bool {
 
 /// A copy, or a version of the cluster's own buckets, which may be deleted.
 pub(crate) fn find_row(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     of: &Collection,
     name: &RowName,
@@ -160,7 +159,7 @@ pub(crate) fn find_row(
 /// # Errors
 ///
 /// `NoSuchBucket` and `PreconditionFailed` if there is no such copy or point; `InvalidRequest`; those of the store.
-pub fn list_rows(state: &MetaState, kv: &dyn KvRead, list: &wire::ListRows) -> Result<wire::ListRowsReply> {
+pub fn list_rows(state: &SiteLayer, kv: &dyn KvRead, list: &wire::ListRows) -> Result<wire::ListRowsReply> {
     let (of, after) = (Collection::parse(&list.collection)?, list.after.as_ref());
     if list.point == 0 {
         return list_own(state, kv, of, after);
@@ -188,7 +187,7 @@ pub fn list_rows(state: &MetaState, kv: &dyn KvRead, list: &wire::ListRows) -> R
 /// Whether the source has dropped this content despite its lock. A version has a row for each change of its tags or its lock, and
 /// only the last locked one counts.
 fn is_lost_lock(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     of: &Collection,
     name: &RowName,
@@ -206,7 +205,7 @@ fn is_lost_lock(
 }
 
 fn list_own(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     of: &Collection,
     after: Option<&RowName>,
@@ -223,28 +222,4 @@ fn list_own(
         rows.extend(versions);
     }
     Ok(wire::ListRowsReply { rows: rows.iter().map(|(key, row)| to_copy(key, row)).collect(), next })
-}
-
-/// The bytes or the places of some versions.
-///
-/// # Errors
-///
-/// `InvalidRequest`; those of the store.
-pub fn locate_rows(
-    state: &MetaState,
-    kv: &dyn KvRead,
-    locate: &wire::LocateRows,
-) -> Result<wire::LocateRowsReply> {
-    let of = Collection::parse(&locate.collection)?;
-    if locate.rows.len() > COPY_ROWS_MAX {
-        return Err(invalid(format!("at most {COPY_ROWS_MAX} rows are located at once")));
-    }
-    let objects = locate.rows.iter().map(|name| {
-        match get_object(state, kv, &wire::GetObject { extents_max: LOCATED_EXTENTS_MAX, ..name.to_get(of) })
-        {
-            Err(Error::Refused(failure)) if failure.code == ErrorCode::NoSuchObject => Ok(Default::default()),
-            found => found,
-        }
-    });
-    Ok(wire::LocateRowsReply { objects: objects.collect::<Result<_>>()? })
 }

@@ -10,21 +10,21 @@ use proto::wire::{self, Collection, CollectionState, CopyRow};
 use proto::{BucketId, TenantId, Timestamp};
 
 use super::rows::{PAGE_BYTES, to_copy};
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::row;
 use crate::guards::audit::list_audit;
+use crate::sites::SiteLayer;
 use crate::versions::older::numbered_version;
 
 /// Most changes on one page. A point is complete when one page reaches the end of the feed, so pages are long.
 const CHANGES_MAX: usize = 8192;
 
-impl MetaState {
+impl SiteLayer {
     fn lineage(&self) -> Option<wire::Lineage> {
         Some(wire::Lineage {
             cluster_id: self.totals.cluster_id.clone(),
-            restoration: self.upkeep.restoration,
+            restoration: self.upkeep().restoration,
         })
     }
 
@@ -54,7 +54,7 @@ impl MetaState {
             };
             return Ok(vec![CopyRow::of_record("", &record)]);
         }
-        let Some(tenant) = self.tenants.get(&of.tenant).filter(|_| !of.is_bucket()) else {
+        let Some(tenant) = self.tenant_rows().get(&of.tenant).filter(|_| !of.is_bucket()) else {
             // The tombstone of a removed tenant stays, and so do its keys, which may be erased later.
             let record = wire::TenantRecord { is_removed: true, ..self.record_of_keys(&of.tenant) };
             let is_kept = !of.is_bucket() && record.keys.is_some() && self.has_vault_guards();
@@ -71,7 +71,7 @@ impl MetaState {
             alarm_percent,
             ..self.record_of_keys(&of.tenant)
         };
-        let keys = self.access_keys.values().filter(|key| key.tenant == of.tenant).map(|key| {
+        let keys = self.access_key_rows().values().filter(|key| key.tenant == of.tenant).map(|key| {
             CopyRow::of_record(
                 key.id.clone(),
                 &wire::AccessKey { losses: Vec::new(), last_use: None, ..key.clone() },
@@ -85,7 +85,7 @@ impl MetaState {
         let mut state = CollectionState {
             has_digest: !of.is_audit(),
             is_frozen: self.is_frozen(&of.tenant)
-                || !records.is_empty() && !self.tenants.contains_key(&of.tenant),
+                || !records.is_empty() && !self.tenant_rows().contains_key(&of.tenant),
             ..Default::default()
         };
         let mut summary = wire::Summary::default();
@@ -103,7 +103,7 @@ impl MetaState {
 
     /// Each tenant and its buckets, in their order, with the times of their creation.
     pub(super) fn collections(&self) -> impl Iterator<Item = (Collection, u64)> {
-        self.tenants.values().flat_map(|tenant| {
+        self.tenant_rows().values().flat_map(|tenant| {
             let buckets =
                 self.buckets_of(TenantId(tenant.id)).map(|bucket| (bucket.name.as_str(), bucket.created_ms));
             [("", tenant.created_ms)]
@@ -120,7 +120,7 @@ impl MetaState {
 ///
 /// `Locked` if the cluster is a vault; those of the store.
 pub fn list_collections(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     list: &wire::ListCollections,
     wall: Timestamp,
@@ -151,7 +151,7 @@ pub fn list_collections(
 ///
 /// `Locked` if the cluster is a vault; `InvalidRequest`; those of the store.
 pub fn read_changes(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     read: &wire::ReadChanges,
 ) -> Result<wire::ReadChangesReply> {

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use proto::limits::{COPIES_MAX, COPY_NOTICES_MAX};
 use proto::wire::{BucketPoint, Collection, CopyStatus, SitePhase, SitesStatus, VaultReport};
 
-use crate::MetaState;
+use crate::sites::SiteLayer;
 
-impl MetaState {
+impl SiteLayer {
     /// `None` unless the cluster is, was or has a vault.
     pub fn sites_status(&self) -> Option<SitesStatus> {
         let own = (self.phase() == SitePhase::Following).then(|| self.own_points());

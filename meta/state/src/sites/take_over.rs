@@ -14,17 +14,18 @@ use proto::{BucketId, ErrorCode, Timestamp};
 use super::keys;
 use super::points::{complete, point_as_of};
 use super::rows::{copies, from_copy, has_same_content, name_of, to_copy};
-use crate::MetaState;
 use crate::db::error::{Result, refuse};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
 use crate::guards::audit::Act;
+use crate::sites::SiteLayer;
+use crate::versions::contents::share;
 use crate::versions::older::find_version;
 
 /// New versions begin this far above the highest copied one, for a source whose numbers are ahead of the vault's clock.
 const VERSIONS_UNSEEN: u64 = 1 << 28;
 
-impl MetaState {
+impl SiteLayer {
     pub(crate) fn begin_take_over(&mut self, tx: &mut Tx<'_>, take_over: wire::TakeOver) -> Result<()> {
         self.following()?;
         let versions_total = self.versions_as_of(&tx.view(), take_over.as_of_ms)?;
@@ -104,7 +105,7 @@ impl MetaState {
             self.change_vault(tx, |vault| vault.set_phase(SitePhase::Serving));
             if self.vault().take_over.is_some_and(|take_over| take_over.freezes) {
                 let actor = wire::Actor { identity: "the take-over".to_owned(), ..Default::default() };
-                for tenant in Vec::from_iter(self.tenants.keys().cloned()) {
+                for tenant in Vec::from_iter(self.tenant_rows().keys().cloned()) {
                     self.freeze_tenant(tx, &tenant, actor.clone(), actor.identity.clone())?;
                 }
             }
@@ -180,7 +181,7 @@ impl MetaState {
                 (self.install_bucket(tx, of)?, decode::<wire::BucketRecord>(t::COPIES, record)?);
             // The points of two tenants may be of different times, between which a short name has passed to another bucket.
             let has_short_name = record.has_short_name && self.short_name_holder(&of.bucket).is_none();
-            self.count(tx, id, |row| {
+            self.change_bucket(tx, id, |row| {
                 row.allows_public = record.allows_public;
                 row.has_short_name |= has_short_name;
                 row.set_versioning(if record.lock.is_some() {
@@ -206,17 +207,15 @@ impl MetaState {
                 is_removed: _,
             } = decode(t::COPIES, record)?;
             let row = wire::TenantRow { created_ms, quota, rate_limit, ..self.tenant(&of.tenant)?.clone() };
-            tx.put(t::TENANTS, t::number_key(row.id), &row);
-            self.tenants.insert(row.name.clone(), row);
+            self.put_tenant_row(tx, row);
             self.change_ledger(tx, &of.tenant, |ledger| {
                 (ledger.limit, ledger.alarm_percent) = (limit, alarm_percent)
             });
         } else if !self.vault().take_over.unwrap_or_default().without_access_keys {
             let key: wire::AccessKey = decode(t::COPIES, record)?;
             // The points of two tenants may be of different times, between which an id was used again.
-            if self.access_keys.get(&key.id).is_none_or(|other| other.created_ms < key.created_ms) {
-                tx.put(t::ACCESS_KEYS, t::access_key(&key.id), &key);
-                self.access_keys.insert(key.id.clone(), key);
+            if self.access_key_rows().get(&key.id).is_none_or(|other| other.created_ms < key.created_ms) {
+                self.put_access_key(tx, key);
             }
         }
         Ok(())
@@ -243,7 +242,7 @@ impl MetaState {
             Some(mut deleted) if has_same_content(&deleted, &row) => {
                 row.arrived_ms = deleted.arrived_ms;
                 self.take_deleted(tx, &of.tenant, place, &deleted);
-                Self::share(tx, &mut deleted, &mut row)?;
+                share(tx, &mut deleted, &mut row)?;
                 self.discard(tx, &deleted)?;
             }
             Some(_) => {
@@ -251,7 +250,7 @@ impl MetaState {
                 return Ok(());
             }
             None => {
-                Self::share(tx, copy, &mut row)?;
+                share(tx, copy, &mut row)?;
                 tx.put(t::COPIES, keys::copy(of, &name_of(key, copy)), copy);
             }
         }
@@ -261,7 +260,7 @@ impl MetaState {
             present => present,
         };
         if needed != self.versioning(bucket) {
-            self.count(tx, bucket, |row| row.set_versioning(needed))?;
+            self.change_bucket(tx, bucket, |row| row.set_versioning(needed))?;
         }
         (walk.newer_key, walk.newer_ms, walk.versions_done) =
             (key.clone(), row.modified_ms, walk.versions_done + 1);

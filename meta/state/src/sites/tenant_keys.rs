@@ -8,17 +8,17 @@ use proto::limits::{RETIRED_KEYS_MAX, TENANT_KEYS_MAX, WRAPS_MAX};
 use proto::prost::Message;
 use proto::wire::{ObjectRow, Sealing, TenantKeys, TenantRecord};
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
+use crate::sites::SiteLayer;
 use crate::tenants::keys::{add_wrap, is_well_formed, without_keys};
 
-impl MetaState {
+impl SiteLayer {
     /// A tenant's record with only its keys.
     pub(crate) fn record_of_keys(&self, tenant: &str) -> TenantRecord {
         TenantRecord {
-            keys: self.keys.tenants.get(tenant).cloned(),
+            keys: self.key_rows().tenants.get(tenant).cloned(),
             sealing: Some(self.sealing().clone()).filter(|sealing| *sealing != Sealing::default()),
             ..Default::default()
         }
@@ -45,7 +45,8 @@ impl MetaState {
             if let Some(copied) = sealing.filter(|it| it.changed_ms > self.sealing().changed_ms) {
                 self.change_sealing(tx, |sealing| *sealing = copied);
             }
-            return self.put_keys(tx, united(copied, self.keys_of(tenant)));
+            let own = self.keys_of(tenant);
+            return self.put_keys(tx, united(copied, own));
         }
         let mut own = self.keys_of(tenant);
         if stay.arrived > point {

@@ -2,21 +2,28 @@
 //!
 //! Secrets are stored sealed, so a copy of the metadata contains no usable key.
 
+use std::collections::BTreeMap;
+
 use proto::limits::{ACCESS_KEY_BYTES_MAX, GRANTS_MAX, KEY_BYTES_MAX, KEY_USES_MAX};
 use proto::{BucketName, ErrorCode, Failure, InvalidInput, Timestamp, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::tenants::TenantLayer;
 
 /// Longest description of a key.
 const DESCRIPTION_BYTES_MAX: usize = 255;
 /// Longest sealed secret.
 pub(crate) const SECRET_BYTES_MAX: usize = 512;
 
-impl MetaState {
+impl TenantLayer {
+    /// All access keys, by id.
+    pub(crate) fn access_key_rows(&self) -> &BTreeMap<String, wire::AccessKey> {
+        &self.access_keys
+    }
+
     pub(crate) fn add_access_key(&mut self, tx: &mut Tx<'_>, add: wire::AddAccessKey) -> Result<Outcome> {
         let key = add.key.ok_or_else(|| invalid("the request has no access key"))?;
         check(&key)?;
@@ -28,9 +35,13 @@ impl MetaState {
         self.check_sealed(&key.sealed_secret)?;
         self.adopt_sealing_key(tx, &key.sealed_secret);
         let key = wire::AccessKey { created_ms: tx.now.as_millis(), ..key.into_new() };
+        self.put_access_key(tx, key);
+        Ok(Outcome::Done(true))
+    }
+
+    pub(crate) fn put_access_key(&mut self, tx: &mut Tx<'_>, key: wire::AccessKey) {
         tx.put(t::ACCESS_KEYS, t::access_key(&key.id), &key);
         self.access_keys.insert(key.id.clone(), key);
-        Ok(Outcome::Done(true))
     }
 
     pub(crate) fn delete_access_key(
@@ -142,7 +153,7 @@ pub(crate) fn check(key: &wire::AccessKey) -> Result<(), InvalidInput> {
 /// # Errors
 ///
 /// `NoSuchAccessKey`; `Locked` for a suspended key.
-pub fn get(state: &MetaState, get: &wire::GetAccessKey) -> Result<wire::GetAccessKeyReply> {
+pub fn get(state: &TenantLayer, get: &wire::GetAccessKey) -> Result<wire::GetAccessKeyReply> {
     let key = state.access_key(&get.id)?;
     check_not_suspended(key)?;
     let rate_limit = state.tenants.get(&key.tenant).and_then(|tenant| tenant.rate_limit);
@@ -154,7 +165,7 @@ pub fn get(state: &MetaState, get: &wire::GetAccessKey) -> Result<wire::GetAcces
 /// # Errors
 ///
 /// `NoSuchTenant`.
-pub fn list(state: &MetaState, list: &wire::ListAccessKeys) -> Result<wire::ListAccessKeysReply> {
+pub fn list(state: &TenantLayer, list: &wire::ListAccessKeys) -> Result<wire::ListAccessKeysReply> {
     if !list.tenant.is_empty() {
         state.tenant(&list.tenant)?;
     }

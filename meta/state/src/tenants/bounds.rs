@@ -2,8 +2,8 @@
 
 use proto::{ByteSize, ErrorCode, TenantId, wire};
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
+use crate::tenants::TenantLayer;
 
 /// The settings of one bucket: tags, expiry rules, CORS rules and policy together.
 pub(crate) const SETTINGS_BYTES_MAX: usize = 512 << 10;
@@ -23,7 +23,7 @@ pub(crate) enum Sharing {
     Restore = 2,
 }
 
-impl MetaState {
+impl TenantLayer {
     pub(crate) fn check_room_for_bucket(&self, tenant: &wire::TenantRow) -> Result<()> {
         if self.has_bounds() && self.buckets_of(TenantId(tenant.id)).count() >= BUCKETS_MAX {
             let sentence = format!("tenant {} may have {BUCKETS_MAX} buckets: delete one first", tenant.name);

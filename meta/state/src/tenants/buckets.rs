@@ -1,20 +1,20 @@
 //! The commands that create, change and delete buckets, and their descriptions for clients.
 
-use env::{KvRead, StorageError};
+use env::StorageError;
 use proto::limits::{BUCKET_TAGS_MAX, CORS_BYTES_MAX};
 use proto::prost::Message;
 use proto::{BucketId, BucketName, ErrorCode, ProfileId, TenantId, wire};
+use wire::Versioning;
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::parse::next_id;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
 use crate::map::profiles::SMALL_SUFFIX;
-use crate::tenants::{public, quota, row_of, rules};
+use crate::tenants::{TenantLayer, public, quota, row_of, rules};
 
-impl MetaState {
+impl TenantLayer {
     pub(crate) fn create_bucket(&mut self, tx: &mut Tx<'_>, create: wire::CreateBucket) -> Result<Outcome> {
         self.tenant(&create.tenant)?;
         let name: BucketName = create.bucket.parse()?;
@@ -55,7 +55,7 @@ impl MetaState {
             id,
             tenant: self.tenant(tenant)?.id,
             created_ms: tx.now.as_millis(),
-            feed: self.new_feed(),
+            feed: None,
             ..row
         };
         self.totals.next_bucket = next;
@@ -78,7 +78,7 @@ impl MetaState {
             );
             return Err(refuse(ErrorCode::NotEmpty, sentence));
         }
-        if Self::has_uploads(tx, id)? {
+        if has_uploads(tx, id)? {
             let sentence =
                 format!("bucket {} has uploads that were not completed: abort them first", row.name);
             return Err(refuse(ErrorCode::OpenUploads, sentence));
@@ -89,6 +89,23 @@ impl MetaState {
             self.bucket_ids.remove(&(TenantId(row.tenant), row.name));
         }
         Ok(Outcome::Done(true))
+    }
+
+    /// Takes the name and the settings from a bucket that this task will empty. No client reaches the bucket from now on.
+    pub(crate) fn take_name_of_bucket(&mut self, tx: &mut Tx<'_>, bucket: BucketId, task: u32) -> Result<()> {
+        let row = row_of(&mut self.buckets, bucket)?;
+        row.clearing = Some(wire::Clearing { task, ..Default::default() });
+        tx.put(t::BUCKETS, t::number_key(bucket.0), row);
+        tx.delete(t::BUCKET_SETTINGS, t::number_key(bucket.0));
+        let name = (TenantId(row.tenant), row.name.clone());
+        self.bucket_ids.remove(&name);
+        Ok(())
+    }
+
+    /// Removes a bucket that its task has emptied. Its name may belong to a new bucket by now.
+    pub(crate) fn remove_nameless_bucket(&mut self, tx: &mut Tx<'_>, bucket: BucketId) {
+        tx.delete(t::BUCKETS, t::number_key(bucket.0));
+        self.buckets.remove(&bucket);
     }
 
     pub(crate) fn set_bucket(&mut self, tx: &mut Tx<'_>, set: wire::SetBucket) -> Result<Outcome> {
@@ -180,7 +197,7 @@ impl MetaState {
             tx.put(t::BUCKET_SETTINGS, t::number_key(bucket.0), settings);
         }
         if self.has_bounds() {
-            self.count(tx, bucket, |row| row.settings_bytes = settings.encoded_len() as u64)?;
+            self.change_bucket(tx, bucket, |row| row.settings_bytes = settings.encoded_len() as u64)?;
         }
         Ok(())
     }
@@ -194,7 +211,7 @@ impl MetaState {
         if let Ok(known) = self.bucket(tenant, bucket) {
             return Ok(self.profile_name(ProfileId(known.profile)));
         }
-        let names = self.map.profiles().values().map(|profile| profile.name().as_str());
+        let names = self.map().profiles().values().map(|profile| profile.name().as_str());
         let sentence = match Vec::from_iter(names.filter(|name| !name.ends_with(SMALL_SUFFIX)))[..] {
             [only] => return Ok(only.to_owned()),
             [] => "the cluster has no profile yet: ask an operator to create one".to_owned(),
@@ -205,7 +222,7 @@ impl MetaState {
 
     /// Whether an operator has taken this profile from the bucket. The name of a removed profile is not known any more.
     pub fn names_former_profile(&self, create: &wire::CreateBucket) -> bool {
-        let named = self.map.profile_named(&create.profile);
+        let named = self.map().profile_named(&create.profile);
         self.bucket(&create.tenant, &create.bucket).is_ok_and(|known| {
             known.former_profile != 0 && named.is_none_or(|named| named.id().0 == known.former_profile)
         })
@@ -268,7 +285,7 @@ impl MetaState {
     pub(crate) fn profiles_of(&self, bucket: &wire::BucketRow) -> WriteProfiles {
         let is_valid = |id: &ProfileId| {
             self.totals.cluster_time_ms < bucket.former_profile_until_ms
-                && self.map.profiles().contains_key(id)
+                && self.map().profiles().contains_key(id)
         };
         WriteProfiles {
             current: ProfileId(bucket.profile),
@@ -287,11 +304,6 @@ impl MetaState {
     pub(crate) fn longest_ms(&self, of_bucket: u64) -> u64 {
         if of_bucket == 0 { self.safeguards().longest_retention_ms } else { of_bucket }
     }
-
-    /// Whether a bucket has uploads that are not completed.
-    pub(crate) fn has_uploads(tx: &Tx<'_>, bucket: u32) -> Result<bool, StorageError> {
-        Ok(!tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket), 1)?.is_empty())
-    }
 }
 
 /// The profiles with which a bucket or a vault takes new bytes.
@@ -306,4 +318,14 @@ impl WriteProfiles {
     pub(crate) fn both(self) -> impl Iterator<Item = ProfileId> {
         std::iter::once(self.current).chain(self.former)
     }
+}
+
+/// Whether a bucket has uploads that are not completed.
+pub(crate) fn has_uploads(tx: &Tx<'_>, bucket: u32) -> Result<bool, StorageError> {
+    Ok(!tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket), 1)?.is_empty())
+}
+
+/// Whether the bucket breaks [`LockedBucket`](crate::db::invariant::Invariant::LockedBucket).
+pub(crate) fn lacks_versioning(row: &wire::BucketRow) -> bool {
+    row.lock.is_some() && row.versioning() != Versioning::Enabled
 }

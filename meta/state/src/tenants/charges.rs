@@ -14,10 +14,10 @@ use env::{KvRead, StorageError, Table};
 use proto::prost::Message;
 use proto::{Level, TenantId, wire};
 
-use crate::MetaState;
 use crate::db::error::corrupt;
 use crate::db::tables as t;
 use crate::db::tx::{Change, Tx, decode, for_each_row};
+use crate::tenants::TenantLayer;
 
 /// The tables whose rows may name a payer.
 pub const TABLES: [Table; 9] =
@@ -76,7 +76,12 @@ pub(crate) fn recount(kv: &dyn KvRead) -> Result<Accounts, StorageError> {
     Ok(accounts)
 }
 
-impl MetaState {
+impl TenantLayer {
+    /// The accounts of all tenants that pay for any row.
+    pub(crate) fn accounts(&self) -> &Accounts {
+        &self.accounts
+    }
+
     /// The rows that name the tenant as their payer.
     pub fn charges(&self, tenant: TenantId) -> wire::Charges {
         self.accounts.get(&tenant).copied().unwrap_or_default()

@@ -1,12 +1,15 @@
 //! The ledger of each tenant. It is stored under the tenant's name, so it outlives the tenant like its deleted versions.
 
+use std::collections::BTreeMap;
+
 use proto::limits::{DAY_MS, HOUR_MS, KEY_NOTICES_MAX};
 use proto::{ByteSize, ErrorCode, Failure, Timestamp, wire};
 
-use crate::MetaState;
+use crate::db::cow::CopyOnWrite;
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::tenants::TenantLayer;
 
 /// Operators are told this long before an access key ends.
 const KEY_NOTICE_MS: u64 = 30 * DAY_MS;
@@ -14,7 +17,12 @@ const KEY_NOTICE_MS: u64 = 30 * DAY_MS;
 /// The hours whose losses count.
 const HOURS: u64 = 24;
 
-impl MetaState {
+impl TenantLayer {
+    /// All ledgers, by the name of their tenant.
+    pub(crate) fn ledger_rows(&self) -> &BTreeMap<String, CopyOnWrite<wire::Ledger>> {
+        &self.ledgers
+    }
+
     /// The ledger of a tenant. A tenant that has never lost a version or changed a setting has none.
     pub fn ledger(&self, tenant: &str) -> Option<&wire::Ledger> {
         self.ledgers.get(tenant).map(|ledger| &**ledger)
@@ -68,6 +76,11 @@ impl MetaState {
             change(ledger);
             tx.put(t::LEDGERS, t::tenant_key(tenant, &[]), &**ledger);
         }
+    }
+
+    pub(crate) fn remove_ledger(&mut self, tx: &mut Tx<'_>, tenant: &str) {
+        tx.delete(t::LEDGERS, t::tenant_key(tenant, &[]));
+        self.ledgers.remove(tenant);
     }
 
     /// The first access keys that are suspended or end soon, and the number of all such keys. A key that has ended is named

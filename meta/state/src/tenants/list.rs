@@ -3,10 +3,10 @@
 use env::KvRead;
 use proto::{BucketId, TenantId, wire};
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::row;
+use crate::tenants::TenantLayer;
 
 /// The buckets of a tenant, by name, or one bucket with all of its settings.
 ///
@@ -14,7 +14,7 @@ use crate::db::tx::row;
 ///
 /// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; those of the store.
 pub fn list_buckets(
-    state: &MetaState,
+    state: &TenantLayer,
     kv: &dyn KvRead,
     list: &wire::ListBuckets,
 ) -> Result<wire::ListBucketsReply> {
@@ -41,7 +41,7 @@ pub fn list_buckets(
 ///
 /// Those of the store.
 pub fn get_cors_rules(
-    state: &MetaState,
+    state: &TenantLayer,
     kv: &dyn KvRead,
     get: &wire::GetCorsRules,
 ) -> Result<wire::GetCorsRulesReply> {
@@ -64,7 +64,7 @@ pub fn get_cors_rules(
 /// # Errors
 ///
 /// `NotBootstrapped`.
-pub fn list_tenants(state: &MetaState) -> Result<wire::ListTenantsReply> {
+pub fn list_tenants(state: &TenantLayer) -> Result<wire::ListTenantsReply> {
     state.require_bootstrapped()?;
     let describe = |row: &wire::TenantRow| wire::Tenant {
         ledger: state.ledger_status(&row.name),

@@ -1,4 +1,13 @@
-//! Tenants.
+//! Who stores data: tenants and their buckets, with everything that memory holds about them.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | [`buckets`], [`rules`], [`public`] | buckets and their settings |
+//! | [`quota`], [`bounds`], [`charges`] | the usage of each tenant, and its limits |
+//! | [`access_keys`] | the credentials of S3 clients |
+//! | [`keys`] | the wrapped keys with which objects are encrypted |
+//! | [`ledger`] | deleted bytes, the freeze and the alarm of each tenant, as the [guards](crate::guards) have set them |
+//! | [`list`] | listings for clients |
 
 pub mod access_keys;
 pub(crate) mod bounds;
@@ -10,20 +19,65 @@ pub mod list;
 pub mod public;
 pub mod quota;
 pub(crate) mod rules;
+#[cfg(test)]
+mod testing;
+
+use std::collections::BTreeMap;
 
 use env::{KvRead, StorageError};
 use proto::{BucketId, BucketName, ErrorCode, Failure, TaskId, TenantId, TenantName, wire};
 use wire::Versioning;
 use wire::outcome::Outcome;
 
-use crate::MetaState;
-use crate::db::cow::SharedMap;
+use crate::db::cow::{CopyOnWrite, SharedMap};
 use crate::db::error::{Result, corrupt, invalid};
 use crate::db::parse::next_id;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, load_rows};
+use crate::map::MapLayer;
 
-impl MetaState {
+/// The tenants with their buckets, keys and accounts, and the layers below.
+#[derive(Clone, Debug, Default)]
+pub struct TenantLayer {
+    below: MapLayer,
+    tenants: CopyOnWrite<BTreeMap<String, wire::TenantRow>>,
+    buckets: SharedMap<BucketId, wire::BucketRow>,
+    bucket_ids: CopyOnWrite<BTreeMap<(TenantId, String), BucketId>>,
+    /// For each tenant, the sums over its buckets.
+    usage: CopyOnWrite<BTreeMap<TenantId, quota::Usage>>,
+    access_keys: CopyOnWrite<BTreeMap<String, wire::AccessKey>>,
+    keys: CopyOnWrite<keys::Keys>,
+    ledgers: CopyOnWrite<BTreeMap<String, CopyOnWrite<wire::Ledger>>>,
+    accounts: CopyOnWrite<charges::Accounts>,
+}
+
+stands_on!(TenantLayer, MapLayer);
+
+impl TenantLayer {
+    /// Reads the memory of this layer, and of those below it.
+    pub(crate) fn load(kv: &dyn KvRead) -> Result<Self, StorageError> {
+        let mut layer = Self { below: MapLayer::load(kv)?, ..Self::default() };
+        layer.load_names(kv)?;
+        *layer.keys = keys::Keys::load(kv)?;
+        *layer.accounts = charges::load(kv)?;
+        Ok(layer)
+    }
+
+    /// All tenants, by name.
+    pub(crate) fn tenant_rows(&self) -> &BTreeMap<String, wire::TenantRow> {
+        &self.tenants
+    }
+
+    /// All buckets, also those that a task is deleting.
+    pub(crate) fn bucket_rows(&self) -> &SharedMap<BucketId, wire::BucketRow> {
+        &self.buckets
+    }
+
+    /// The buckets that have a name, by tenant and name.
+    pub(crate) fn bucket_ids(&self) -> &BTreeMap<(TenantId, String), BucketId> {
+        &self.bucket_ids
+    }
+
     pub(crate) fn load_names(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
         load_rows::<wire::TenantRow, _>(kv, t::TENANTS, |tenant| {
             tenant.name.parse::<TenantName>()?;
@@ -96,7 +150,7 @@ impl MetaState {
     pub fn names_of(&self, bucket: BucketId) -> Option<(&str, &str)> {
         let row = self.buckets.get(&bucket)?;
         let tenant = match &row.clearing {
-            Some(clearing) => &self.tasks.get(TaskId(clearing.task))?.tenant,
+            Some(clearing) => &self.tasks().get(TaskId(clearing.task))?.tenant,
             None => &self.tenants.values().find(|tenant| tenant.id == row.tenant)?.name,
         };
         Some((tenant, &row.name))
@@ -121,9 +175,20 @@ impl MetaState {
         let (id, next) = next_id(self.totals.next_tenant, "tenants")?;
         self.totals.next_tenant = next;
         let row = wire::TenantRow { id, name, created_ms: tx.now.as_millis(), ..Default::default() };
-        tx.put(t::TENANTS, t::number_key(id), &row);
-        self.tenants.insert(row.name.clone(), row);
+        self.put_tenant_row(tx, row);
         Ok(true)
+    }
+
+    pub(crate) fn put_tenant_row(&mut self, tx: &mut Tx<'_>, row: wire::TenantRow) {
+        tx.put(t::TENANTS, t::number_key(row.id), &row);
+        self.tenants.insert(row.name.clone(), row);
+    }
+
+    /// Removes only the row. [`GuardLayer::forget_tenant`](crate::guards::GuardLayer::forget_tenant) ends all that belongs to the tenant.
+    pub(crate) fn remove_tenant_row(&mut self, tx: &mut Tx<'_>, name: &str) {
+        if let Some(row) = self.tenants.remove(name) {
+            tx.delete(t::TENANTS, t::number_key(row.id));
+        }
     }
 
     pub(crate) fn set_tenant(&mut self, tx: &mut Tx<'_>, set: wire::SetTenant) -> Result<Outcome> {
@@ -134,8 +199,7 @@ impl MetaState {
         if let Some(changes) = set.rate_limit {
             row.rate_limit = changed_rate_limit(row.rate_limit.unwrap_or_default(), changes)?;
         }
-        tx.put(t::TENANTS, t::number_key(row.id), &row);
-        self.tenants.insert(row.name.clone(), row);
+        self.put_tenant_row(tx, row);
         Ok(Outcome::Done(true))
     }
 
@@ -159,6 +223,14 @@ impl MetaState {
             tenant.upload_bytes = tenant.upload_bytes.saturating_add(bucket.upload_bytes);
         }
         tenant
+    }
+
+    /// Stores the bytes that a tenant has added to the audit log today.
+    pub(crate) fn put_audit_usage(&mut self, tx: &mut Tx<'_>, tenant: &str, usage: wire::AuditUsage) {
+        if let Some(row) = self.tenants.get_mut(tenant) {
+            row.audit_usage = Some(usage);
+            tx.put(t::TENANTS, t::number_key(row.id), row);
+        }
     }
 }
 

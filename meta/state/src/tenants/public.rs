@@ -9,10 +9,10 @@ use proto::public::{POLICY_BYTES_MAX, PREFIXES_BYTES_MAX, PREFIXES_MAX};
 use proto::wire::command::Action;
 use proto::{InvalidInput, TenantId, wire};
 
-use crate::MetaState;
 use crate::db::error::{Result, corrupt};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, row};
+use crate::tenants::TenantLayer;
 
 /// The options that a bucket keeps for clients to read back, and the length of a name or a value.
 const ECHOES_MAX: usize = 16;
@@ -73,7 +73,7 @@ pub(super) fn changed_echoes(
     echoes
 }
 
-impl MetaState {
+impl TenantLayer {
     /// A bucket with the settings that decide on public access.
     pub(crate) fn describe_publicity(
         &self,
@@ -130,7 +130,7 @@ impl MetaState {
 ///
 /// Those of the store.
 pub fn get_public_bucket(
-    state: &MetaState,
+    state: &TenantLayer,
     kv: &dyn KvRead,
     get: &wire::GetPublicBucket,
 ) -> Result<wire::GetPublicBucketReply> {

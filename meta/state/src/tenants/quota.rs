@@ -6,17 +6,16 @@
 
 use std::collections::BTreeMap;
 
-use env::{KvRead, StorageError};
+use env::StorageError;
 use proto::limits::NO_QUOTA;
 use proto::{BucketId, ByteSize, ErrorCode, TenantId, wire};
 
-use crate::MetaState;
 use crate::db::cow::SharedMap;
 use crate::db::error::{Error, Result, refuse};
 use crate::db::invariant::Invariant;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
-use crate::tenants::row_of;
+use crate::tenants::{TenantLayer, row_of};
 
 /// Open uploads may count as this many objects beyond a quota, so that a tenant at its quota can still replace large objects.
 pub(crate) const UPLOAD_OBJECTS_SPARE: u64 = 1_000;
@@ -98,9 +97,14 @@ pub(crate) fn sums(buckets: &SharedMap<BucketId, wire::BucketRow>) -> BTreeMap<T
     sums
 }
 
-impl MetaState {
-    /// Changes the counters of a bucket and of its tenant.
-    pub(crate) fn count(
+impl TenantLayer {
+    /// The sums over the buckets of each tenant that stores anything.
+    pub(crate) fn usage_by_tenant(&self) -> &BTreeMap<TenantId, Usage> {
+        &self.usage
+    }
+
+    /// Changes the row of a bucket. The sums of its tenant follow the change.
+    pub(crate) fn change_bucket(
         &mut self,
         tx: &mut Tx<'_>,
         bucket: BucketId,

@@ -10,8 +10,8 @@ use wire::LockMode::{Compliance, Governance};
 
 use super::*;
 use crate::features::expiry::Search;
-use crate::features::list;
-use crate::features::restore::plan_restore;
+use crate::features::restore::{self, plan_restore};
+use crate::features::{deletion, list};
 use crate::guards::purge::NextPurge;
 use crate::sites;
 use crate::tenants::bounds::{BUCKETS_MAX, SETTINGS_BYTES_MAX, TENANT_BYTES_MAX, TENANT_SETTINGS_BYTES_MAX};
@@ -178,8 +178,8 @@ impl Run {
         let now = state.cluster_time();
         let ticks = state.has_expired_uploads(now) || state.has_extensions_to_record(now);
         let purges = state.next_purge(kv, now).unwrap() == NextPurge::Due;
-        let next = (state.restores(128).pop().map(Action::ContinueRestore))
-            .or(state.deletions().pop().map(Action::Clear))
+        let next = (restore::restores(state, 128).pop().map(Action::ContinueRestore))
+            .or(deletion::deletions(state).pop().map(Action::Clear))
             .or(ticks.then_some(Action::Tick(wire::Tick {})))
             .or(purges.then(|| Action::Purge(wire::Purge::default())))
             .or_else(|| {
@@ -477,7 +477,7 @@ fn buckets_and_their_settings_are_bounded() {
     run.cluster.verify();
 
     let state = &mut run.cluster.state;
-    for id in (1_000_u32..).take(BUCKETS_MAX - 1 - state.buckets.len()) {
+    for id in (1_000_u32..).take(BUCKETS_MAX - 1 - state.bucket_rows().len()) {
         state.remember_bucket(message!(BucketRow, id: id, tenant: 1_u32, name: id.to_string()));
     }
     run.add_bucket("last").unwrap();
@@ -572,7 +572,7 @@ fn counters_cannot_overflow() {
         (2 * TENANT_BYTES_MAX, 0, [refused, refused]),
         (0, 1 << 63, [refused, refused]),
     ] {
-        run.cluster.state.usage.values_mut().for_each(|usage| usage.bytes = own);
+        run.cluster.state.forge_usage().values_mut().for_each(|usage| usage.bytes = own);
         run.cluster.state.totals.deleted_bytes = deleted;
         let copied =
             ask!(run, CopyObject, key: "copy", from_bucket: "b", from_key: "k", from_version: version);

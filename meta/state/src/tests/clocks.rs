@@ -6,6 +6,7 @@ use wire::change_request::Change;
 use super::cluster::protection::{sign, testimonies};
 use super::*;
 use crate::checks::snapshot::Comparison;
+use crate::features::deletion;
 
 const JUMP_MS: u64 = 400 * DAY_MS;
 
@@ -146,11 +147,11 @@ fn a_snapshot_needs_proof_of_a_return() {
     ];
     for forge in forgeries {
         let mut forged = own.clone();
-        forge(&mut forged.protection);
+        forge(forged.forge_protection());
         assert!(Comparison::new(&own, &forged, 7).is_err());
     }
     cluster.set_clocks(START_MS + MINUTE_MS);
-    cluster.state.protection.returned = None;
+    cluster.state.forge_protection().returned = None;
     assert!(Comparison::new(&own, &cluster.state, 7).is_err());
 }
 
@@ -168,16 +169,16 @@ fn a_deletion_waits_for_retentions_that_apply_again() {
     cluster.commit(wire::CommitObject { bucket: "c".into(), s3: Some(s3), ..commit });
     cluster.step_clocks(JUMP_MS, JUMP_MS);
     cluster.ask_for(Change::DeleteBucket(message!(DeleteBucket, tenant: "t", bucket: "c")));
-    let clear = cluster.state.deletions()[0];
+    let clear = deletion::deletions(&cluster.state)[0];
 
     cluster.ask_for(Change::SetTimeBackMs(START_MS));
     assert_eq!(cluster.set_clocks(START_MS + MINUTE_MS), START_MS + MINUTE_MS);
     cluster.done(Action::Clear(clear));
-    assert_eq!((cluster.state.totals.objects, cluster.state.deletions().len()), (1, 0));
+    assert_eq!((cluster.state.totals.objects, deletion::deletions(&cluster.state).len()), (1, 0));
 
     cluster.step_clocks(DAY_MS, DAY_MS);
     cluster.done(Action::Clear(clear));
-    assert_eq!((cluster.state.totals.objects, cluster.state.deletions().len()), (0, 1));
+    assert_eq!((cluster.state.totals.objects, deletion::deletions(&cluster.state).len()), (0, 1));
 }
 
 /// An upload outlives the outcome under its id, and that id is accepted again after cluster time has gone back.

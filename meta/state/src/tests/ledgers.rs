@@ -6,6 +6,7 @@ use wire::change_request::Change;
 
 use super::cluster::protection::{sign, testimonies};
 use super::*;
+use crate::features::expiry;
 use crate::guards::purge::{NextPurge, plan_purge};
 use crate::tenants::access_keys;
 
@@ -197,7 +198,10 @@ fn only_operators_end_a_grace_where_writes_are_refused() {
     cluster.pass(1);
     assert!(!cluster.needs(&first) && cluster.needs(&second));
     cluster.follows(&follower).unwrap();
-    cluster.state.requests.retain(|_, request| follower.0.requests.values().any(|known| known == request));
+    cluster
+        .state
+        .forge_requests()
+        .retain(|_, request| follower.0.requests().values().any(|known| known == request));
     assert!(
         cluster.follows(&follower).unwrap_err().to_string().contains("loses"),
         "the snapshot lacks the order"
@@ -220,9 +224,9 @@ fn nothing_is_purged_or_expired_during_the_time_for_salvage() {
     cluster.state = MetaState::load(&cluster.kv).unwrap();
     let expire = message!(Expire, bucket: 1_u32);
     cluster.pass(7 * DAY_MS - 1);
-    assert!(cluster.needs(&deleted) && !cluster.state.may_expire(&expire));
+    assert!(cluster.needs(&deleted) && !expiry::may_expire(&cluster.state, &expire));
     cluster.pass(1);
-    assert!(!cluster.needs(&deleted) && cluster.state.may_expire(&expire));
+    assert!(!cluster.needs(&deleted) && expiry::may_expire(&cluster.state, &expire));
 }
 
 #[test]

@@ -100,7 +100,7 @@ fn versions_leave_with_their_bucket() {
         message!(CreateBucket, command_id: create, tenant: "t", bucket: "b", profile: "rs-2-1"),
     ));
     let with_new = cluster.moment();
-    while cluster.state.tasks.active().next().is_some() {
+    while cluster.state.tasks().active().next().is_some() {
         cluster.done(Action::Clear(wire::Clear { task }));
     }
     for (as_of_ms, size) in [(with_new, None), (with_old, Some(3))] {

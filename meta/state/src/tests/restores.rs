@@ -5,9 +5,10 @@ use simhost::Stream;
 use wire::{LockMode, TaskState};
 
 use super::*;
+use crate::features::deletion;
 use crate::features::get::get_object;
 use crate::features::list::list_versions;
-use crate::features::restore::plan_restore;
+use crate::features::restore::{self, plan_restore};
 use crate::tenants::list::list_buckets;
 
 /// All that a client can see of the tenant: each bucket with its settings, and with its versions in their order.
@@ -53,11 +54,11 @@ impl Cluster {
             let hold = message!(SetLock, tenant: "t", bucket: "b", key: "x", command_id: id, hold: true);
             assert_eq!(self.send("THIEF", Action::SetLock(hold)), Some(ErrorCode::Locked));
         }
-        while !self.state.restores(0).is_empty() {
+        while !restore::restores(&self.state, 0).is_empty() {
             self.done(Action::ContinueRestore(wire::ContinueRestore { task, versions_max }));
             self.verify();
         }
-        let task = self.state.tasks.get(proto::TaskId(task)).unwrap();
+        let task = self.state.tasks().get(proto::TaskId(task)).unwrap();
         assert_eq!(task.state(), TaskState::Done, "{task:?}");
         let counts = task.restored.clone().unwrap().counts.unwrap();
         if versions_max == 0 {
@@ -129,13 +130,13 @@ fn a_frozen_tenant_returns_to_any_earlier_state() {
         for _ in 0..60 {
             views.push((cluster.now_ms, cluster.view()));
             cluster.pass(1);
-            let deletions = cluster.state.deletions();
+            let deletions = deletion::deletions(&cluster.state);
             cluster.change_something(&draws);
             for clear in deletions {
                 (0..4).for_each(|_| drop(cluster.apply(Action::Clear(clear))));
             }
         }
-        while let Some(clear) = cluster.state.deletions().pop() {
+        while let Some(clear) = deletion::deletions(&cluster.state).pop() {
             cluster.done(Action::Clear(clear));
         }
         cluster.freeze(true);
@@ -161,7 +162,7 @@ fn a_plain_restore_keeps_newer_keys() {
             for _ in 0..20 {
                 cluster.pass(1);
                 cluster.change_something(&draws);
-                while let Some(clear) = cluster.state.deletions().pop() {
+                while let Some(clear) = deletion::deletions(&cluster.state).pop() {
                     cluster.done(Action::Clear(clear));
                 }
             }
@@ -192,7 +193,7 @@ fn restores_undo_restores() {
             views.push((cluster.now_ms, cluster.view()));
             cluster.pass(1);
             (0..draws.below(20)).for_each(|_| cluster.change_something(&draws));
-            while let Some(clear) = cluster.state.deletions().pop() {
+            while let Some(clear) = deletion::deletions(&cluster.state).pop() {
                 cluster.done(Action::Clear(clear));
             }
             views.push((cluster.now_ms, cluster.view()));
@@ -267,7 +268,7 @@ fn wrong_clocks_do_not_mislead_a_restore() {
         });
         assert_eq!(cluster.state.cluster_time().as_millis(), now_ms);
         (0..25).for_each(|_| cluster.change_something(&draws));
-        while let Some(clear) = cluster.state.deletions().pop() {
+        while let Some(clear) = deletion::deletions(&cluster.state).pop() {
             cluster.done(Action::Clear(clear));
         }
         views.push((now_ms, cluster.view()));
@@ -477,12 +478,12 @@ fn a_restore_keeps_the_lock_of_an_undeleted_version() {
         let version = message!(Restorable, key: "x", version: cluster.commit(put).version);
         done!(Freeze, tenant: "t");
         done!(BeginRestore, restore: restore);
-        cluster.done(Action::ContinueRestore(cluster.state.restores(1)[0]));
+        cluster.done(Action::ContinueRestore(restore::restores(&cluster.state, 1)[0]));
         let default = message!(DefaultRetention, mode: LockMode::Compliance, period_ms: DAY_MS);
         done!(SetBucket, tenant: "t", bucket: "b", versioning: i32::from(wire::Versioning::Enabled));
         done!(SetBucketLock, tenant: "t", bucket: "b", default_retention: default);
         done!(Undelete, tenant: "t", bucket: "b", versions: [version]);
-        cluster.done(Action::ContinueRestore(cluster.state.restores(0)[0]));
+        cluster.done(Action::ContinueRestore(restore::restores(&cluster.state, 0)[0]));
         let wrong = verify(&cluster.state, &cluster.pending.over(&cluster.kv)).unwrap();
         assert_eq!(wrong.iter().any(|text| text.starts_with("INV-14")), level == 3, "{wrong:?}");
         assert_eq!(cluster.state.bucket("t", "b").unwrap().lock.is_some(), level == 4);

@@ -71,7 +71,7 @@ fn a_stolen_operator_certificate_is_revoked() {
     assert_eq!(cluster.sign_with(&request, &stolen), Err(ErrorCode::Forbidden.number()));
 
     let mut forgetful = cluster.state.clone();
-    forgetful.protection.revoked_holders.clear();
+    forgetful.forge_protection().revoked_holders.clear();
     assert!(Comparison::new(&cluster.state, &forgetful, 7).is_err());
 }
 

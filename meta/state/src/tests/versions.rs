@@ -10,7 +10,7 @@ use wire::{ExpiryRule, Quota, Versioning};
 
 use super::*;
 use crate::features::expiry::Search;
-use crate::features::{get, list};
+use crate::features::{deletion, get, list};
 
 const KEYS: [&str; 4] = ["a", "a/b", "a/c", "d"];
 
@@ -256,7 +256,7 @@ impl Run {
         let versions = self.keys.values().flatten().count() as u64;
         assert_eq!(task.slots_total, versions);
         assert!(self.cluster.state.bucket("t", "b").is_err());
-        while let Some(clear) = self.cluster.state.deletions().pop() {
+        while let Some(clear) = deletion::deletions(&self.cluster.state).pop() {
             self.cluster.done(Action::Clear(clear));
             self.cluster.verify();
             self.cluster.flush();

@@ -11,14 +11,13 @@ use proto::limits::{
 use proto::{BucketId, Detail, Epoch, ErrorCode, ExtentId, Failure, GroupId, ObjectKey, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::parse::{check_precondition, granted_extent};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
 use crate::tenants::buckets::WriteProfiles;
 use crate::tenants::quota::Usage;
-use crate::versions::{ObjectEntry, rechecks, s3_metadata};
+use crate::versions::{ObjectEntry, VersionLayer, rechecks, s3_metadata};
 
 /// An extent that may be committed.
 pub(crate) struct NewExtent {
@@ -28,7 +27,7 @@ pub(crate) struct NewExtent {
     missing: u32,
 }
 
-impl MetaState {
+impl VersionLayer {
     pub(crate) fn commit_object(&mut self, tx: &mut Tx<'_>, commit: wire::CommitObject) -> Result<Outcome> {
         if let Some(part) = &commit.part {
             return self.commit_part(tx, &commit, part);
@@ -96,7 +95,7 @@ impl MetaState {
     }
 
     fn check_extent(&self, extent: &wire::Extent, id: ExtentId, allowed: WriteProfiles) -> Result<Tolerance> {
-        let group = self.map.groups().get(&GroupId(extent.group));
+        let group = self.map().groups().get(&GroupId(extent.group));
         let group =
             group.ok_or_else(|| invalid(format!("extent {id}: there is no group {}", extent.group)))?;
         let found = allowed.both().find_map(|main| {
@@ -105,7 +104,7 @@ impl MetaState {
         let (of_bucket, profile) = found.ok_or_else(|| {
             invalid(format!("extent {id}: group {} does not belong to the bucket's profile", group.id))
         })?;
-        let small = self.map.profiles().get(&of_bucket).and_then(Profile::small);
+        let small = self.map().profiles().get(&of_bucket).and_then(Profile::small);
         if profile.id() != of_bucket && small.is_none_or(|small| extent.length > u64::from(small.bytes_max)) {
             let sentence = format!(
                 "extent {id}: {} bytes are too many for group {}, which keeps small objects",
@@ -114,7 +113,7 @@ impl MetaState {
             return Err(invalid(sentence));
         }
         check_mask(extent, id, group, profile)?;
-        Ok(tolerance_of_written(&self.map, profile, &group.slots, extent.missing, Epoch(extent.epoch)))
+        Ok(tolerance_of_written(self.map(), profile, &group.slots, extent.missing, Epoch(extent.epoch)))
     }
 
     /// Adds the extents of a new object or part.

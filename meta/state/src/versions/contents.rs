@@ -8,19 +8,19 @@ use bytes::Bytes;
 use env::{KvRead, Order, StorageError};
 use proto::{Level, wire};
 
-use crate::MetaState;
 use crate::db::error::{Result, corrupt};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
 use crate::globals::bounds::work_of;
 use crate::map::extents::bytes_of;
+use crate::versions::VersionLayer;
 
 /// Most extents in an object's row. With more, a page of a listing would be slow.
 const IN_ROW_MAX: usize = 32;
 /// Extents in one row of `contents`.
 const PAGE: usize = 256;
 
-impl MetaState {
+impl VersionLayer {
     /// Lists the extents of a new object.
     pub(crate) fn list_extents(
         &self,
@@ -50,29 +50,8 @@ impl MetaState {
         }
         let extents = self.current_extents(&tx.view(), extents)?;
         let mut groups =
-            extents.iter().filter_map(|extent| self.map.groups().get(&proto::GroupId(extent.group)));
+            extents.iter().filter_map(|extent| self.map().groups().get(&proto::GroupId(extent.group)));
         Ok(groups.all(|group| self.with_companion(profile).any(|own| own.id() == group.profile)))
-    }
-
-    /// Shares the extents of an object with another key. Both rows may change.
-    pub(crate) fn share(
-        tx: &mut Tx<'_>,
-        from: &mut wire::ObjectRow,
-        to: &mut wire::ObjectRow,
-    ) -> Result<(), StorageError> {
-        if from.extents.is_empty() && from.content.is_empty() {
-            to.inline = from.inline.clone();
-            return Ok(());
-        }
-        if from.content.is_empty() {
-            from.content = add_content(tx, &std::mem::take(&mut from.extents), 2);
-        } else {
-            let head = head(tx, &from.content)?;
-            let objects = head.objects.saturating_add(1);
-            tx.put(t::CONTENTS, t::content_key(&from.content, 0), &wire::ContentRow { objects, ..head });
-        }
-        to.content = from.content.clone();
-        Ok(())
     }
 
     /// Moves the extents of a version that is no longer reachable to the garbage, unless another object shares them. Returns the
@@ -186,4 +165,25 @@ pub(crate) fn extents_from(
     }
     let end = start.saturating_add(bytes_of(&found));
     Ok((start..end, found))
+}
+
+/// Shares the extents of an object with another key. Both rows may change.
+pub(crate) fn share(
+    tx: &mut Tx<'_>,
+    from: &mut wire::ObjectRow,
+    to: &mut wire::ObjectRow,
+) -> Result<(), StorageError> {
+    if from.extents.is_empty() && from.content.is_empty() {
+        to.inline = from.inline.clone();
+        return Ok(());
+    }
+    if from.content.is_empty() {
+        from.content = add_content(tx, &std::mem::take(&mut from.extents), 2);
+    } else {
+        let head = head(tx, &from.content)?;
+        let objects = head.objects.saturating_add(1);
+        tx.put(t::CONTENTS, t::content_key(&from.content, 0), &wire::ContentRow { objects, ..head });
+    }
+    to.content = from.content.clone();
+    Ok(())
 }

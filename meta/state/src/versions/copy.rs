@@ -3,7 +3,6 @@
 use proto::{BucketId, ErrorCode, ObjectKey, ProfileId, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, refuse};
 use crate::db::parse::check_precondition;
 use crate::db::tables as t;
@@ -11,9 +10,10 @@ use crate::db::tx::Tx;
 use crate::tenants::bounds::Sharing;
 use crate::tenants::quota::Usage;
 use crate::versions::commit::check_attributes;
-use crate::versions::{ObjectEntry, rechecks, s3_metadata};
+use crate::versions::contents::share;
+use crate::versions::{ObjectEntry, VersionLayer, rechecks, s3_metadata};
 
-impl MetaState {
+impl VersionLayer {
     /// Gives the copy the extents of the source. No byte moves.
     pub(crate) fn copy_object(&mut self, tx: &mut Tx<'_>, copy: wire::CopyObject) -> Result<Outcome> {
         let (from_key, key) = (ObjectKey::parse(copy.from_key)?, ObjectKey::parse(copy.key)?);
@@ -61,7 +61,7 @@ impl MetaState {
             s3: rechecks::stored(copy.s3),
             ..Default::default()
         };
-        Self::share(tx, &mut old, &mut new)?;
+        share(tx, &mut old, &mut new)?;
         tx.put(table, table_key, &old);
         // The row is read again, since the copy may replace the source itself.
         let found = ObjectEntry::read(tx, bucket, key.as_bytes())?;

@@ -4,15 +4,14 @@ use proto::limits::DELETE_KEYS_MAX;
 use proto::{BucketId, ErrorCode, ObjectKey, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Error, Result, invalid};
 use crate::db::parse::check_precondition;
 use crate::db::tx::Tx;
 use crate::globals::bounds::EXTENTS_PER_COMMAND;
 use crate::tenants::quota::Usage;
-use crate::versions::ObjectEntry;
+use crate::versions::{ObjectEntry, VersionLayer};
 
-impl MetaState {
+impl VersionLayer {
     /// Removes the object, or one version of it.
     pub(crate) fn delete_object(&mut self, tx: &mut Tx<'_>, delete: wire::DeleteObject) -> Result<Outcome> {
         let key = ObjectKey::parse(delete.key)?;

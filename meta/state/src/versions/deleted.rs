@@ -9,10 +9,10 @@ use proto::prost::Message;
 use proto::{BucketId, TaskId, wire};
 
 use super::lock::Released;
-use crate::MetaState;
 use crate::db::error::{Result, corrupt};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::versions::VersionLayer;
 
 /// The space of a row and of its place in a queue, besides the key and the content.
 const ROW_BYTES: usize = 128;
@@ -30,7 +30,7 @@ pub(crate) fn deleted_row_bytes(key: &[u8], row: &wire::ObjectRow) -> u64 {
     row_bytes(key, row.inline.len() + metadata + row.s3.as_ref().map_or(0, Message::encoded_len))
 }
 
-impl MetaState {
+impl VersionLayer {
     /// Takes over a version that has left its bucket. Returns the number of extents that went to the garbage.
     pub(crate) fn retire(
         &mut self,
@@ -72,7 +72,7 @@ impl MetaState {
 
     /// The time at which a bucket was deleted, while a task still empties it. A new bucket may have its name meanwhile.
     fn bucket_left_ms(&self, bucket: BucketId) -> Option<u64> {
-        let task = self.tasks.get(TaskId(self.buckets.get(&bucket)?.clearing.as_ref()?.task))?;
+        let task = self.tasks().get(TaskId(self.bucket_rows().get(&bucket)?.clearing.as_ref()?.task))?;
         (self.level() >= proto::Level::HISTORIES).then_some(task.created_ms)
     }
 

@@ -4,15 +4,15 @@
 //! queue of their tenant, so they last as long as deleted versions.
 
 use bytes::Bytes;
-use env::{KeyRange, KvRead, StorageError};
+use env::{KeyRange, StorageError};
 use proto::prost::Message;
 use proto::{BucketId, wire};
 
-use crate::MetaState;
 use crate::db::error::{Result, corrupt};
 use crate::db::parse::shortened;
 use crate::db::tables as t;
-use crate::db::tx::{Tx, decode};
+use crate::db::tx::{Notice, Tx, decode};
+use crate::versions::VersionLayer;
 
 /// The audit log has the whole text of an event.
 const DETAIL_BYTES_MAX: usize = 512;
@@ -29,7 +29,7 @@ pub(crate) fn event(tx: &Tx<'_>, actor: wire::Actor, act: &str, detail: &str) ->
     wire::Event { time_ms: tx.now.as_millis(), actor: Some(actor), act, detail }
 }
 
-impl MetaState {
+impl VersionLayer {
     /// The first change of a subject after this time.
     pub(crate) fn first_after(
         &self,
@@ -156,8 +156,11 @@ impl MetaState {
         subject: &[u8],
         row: &wire::HistoryRow,
     ) -> Result<()> {
-        if let Some(event) = &row.event {
-            self.show_in_portal(tx, tenant, event)?;
+        // The portal records the acts of its members itself.
+        if let Some(event) = &row.event
+            && tx.person.is_empty()
+        {
+            tx.notices.push(Notice::Changed { tenant: tenant.to_owned(), event: event.clone() });
         }
         let key = t::history_key(subject, tx.now.as_millis(), tx.version.0);
         // If one command changes a subject twice, only the first value was ever visible.

@@ -1,16 +1,15 @@
-//! Object lock. Each version that leaves its bucket needs a [`Released`], and only [`MetaState::release`] makes one.
+//! Object lock. Each version that leaves its bucket needs a [`Released`], and only [`VersionLayer::release`] makes one.
 
 use proto::time::Period;
 use proto::{BucketId, ErrorCode, ObjectKey, Timestamp, wire};
 use wire::outcome::Outcome;
 use wire::{Hold, LockMode, Retention};
 
-use crate::MetaState;
 use crate::db::error::{Error, Result, invalid, refuse};
 use crate::db::invariant::Invariant;
 use crate::db::tx::Tx;
-use crate::versions::no_such_object;
 use crate::versions::older::find_version;
+use crate::versions::{VersionLayer, no_such_object};
 
 /// Proof that no lock keeps the version.
 pub(crate) struct Released<'a>(&'a wire::ObjectRow);
@@ -21,7 +20,7 @@ impl<'a> Released<'a> {
     }
 }
 
-impl MetaState {
+impl VersionLayer {
     /// The one gate. `bypass` overrides a retention in GOVERNANCE mode, and nothing else.
     pub(crate) fn release<'a>(&self, row: &'a wire::ObjectRow, bypass: bool) -> Result<Released<'a>> {
         let lock = row.lock();
@@ -76,7 +75,9 @@ impl MetaState {
         bucket: BucketId,
         row: &mut wire::ObjectRow,
     ) -> Result<()> {
-        let Some(settings) = self.buckets.get(&bucket).and_then(|bucket| bucket.lock) else { return Ok(()) };
+        let Some(settings) = self.bucket_rows().get(&bucket).and_then(|bucket| bucket.lock) else {
+            return Ok(());
+        };
         if let Some(default) = settings.default_retention {
             let until_ms = tx.now.as_millis().saturating_add(default.period_ms);
             let lock = row.s3.get_or_insert_default().lock.get_or_insert_default();
@@ -141,7 +142,8 @@ impl MetaState {
             }
             check_period(default.mode(), default.period_ms, self.longest_ms(lock.longest_retention_ms))?;
         }
-        self.count(tx, BucketId(bucket.id), |row| row.lock = Some(lock))?;
+        let id = BucketId(bucket.id);
+        self.change_bucket(tx, id, |row| row.lock = Some(lock))?;
         Ok(Outcome::Done(true))
     }
 
@@ -171,7 +173,7 @@ impl MetaState {
         }
         // A version that returns with a lock may give its bucket object lock.
         let enables_versioning = self.level() >= proto::Level::SOUND_RESTORES;
-        Ok(self.count(tx, bucket, |row| {
+        Ok(self.change_bucket(tx, bucket, |row| {
             if enables_versioning {
                 row.set_versioning(wire::Versioning::Enabled);
             }
@@ -183,7 +185,7 @@ impl MetaState {
     }
 
     fn retained(&self, retention: Retention) -> Error {
-        let longer = match self.protection.held_back_ms {
+        let longer = match self.protection().held_back_ms {
             0 => String::new(),
             ms => format!(", and for {} of held-back time", Period(ms)),
         };

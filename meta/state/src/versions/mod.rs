@@ -1,4 +1,14 @@
-//! Objects: put, get, copy, delete, list, versions, multipart uploads and expiry. This file has the steps that they share.
+//! What is stored: objects and their versions, from the commit of a put to the grace period of a deleted version.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | [`commit`], [`copy`], [`delete`], [`uploads`] | the commands of clients |
+//! | [`rechecks`], [`s3_metadata`] | checks of the fields that gateways send |
+//! | [`older`] | the one way in which a version enters or leaves its bucket |
+//! | [`lock`] | a locked version does not leave |
+//! | [`deleted`] | a version that has left keeps its bytes during its grace |
+//! | [`history`], [`past`] | earlier tags, locks and settings, and the versions that a key had at a time |
+//! | [`contents`] | the lists of extents, which copies share |
 
 pub(crate) mod commit;
 pub(crate) mod contents;
@@ -14,14 +24,24 @@ pub(crate) mod s3_metadata;
 pub mod uploads;
 
 use bytes::Bytes;
-use env::StorageError;
-use proto::{BucketId, ErrorCode, ObjectKey, wire};
+use env::{KvRead, StorageError};
+use proto::{BucketId, CommandId, ErrorCode, ObjectKey, wire};
 
-use crate::MetaState;
 use crate::db::error::{Error, Result, refuse};
 use crate::db::tables as t;
-use crate::db::tx::Tx;
+use crate::db::tx::{Tx, oldest_id};
 use crate::map::extents::changed;
+use crate::tenants::TenantLayer;
+
+/// The versions of objects, and the layers below. Versions are too many for memory, so they are read from the store.
+#[derive(Clone, Debug, Default)]
+pub struct VersionLayer {
+    below: TenantLayer,
+    /// No upload older than this has a row.
+    oldest_upload: Option<CommandId>,
+}
+
+stands_on!(VersionLayer, TenantLayer);
 
 /// An object's row with its key.
 pub(crate) struct ObjectEntry {
@@ -41,7 +61,17 @@ impl ObjectEntry {
     }
 }
 
-impl MetaState {
+impl VersionLayer {
+    /// Reads the memory of this layer, and of those below it.
+    pub(crate) fn load(kv: &dyn KvRead) -> Result<Self, StorageError> {
+        Ok(Self { below: TenantLayer::load(kv)?, oldest_upload: oldest_id(kv, t::UPLOADS)? })
+    }
+
+    /// No upload older than this has a row.
+    pub(crate) fn oldest_upload(&self) -> Option<CommandId> {
+        self.oldest_upload
+    }
+
     /// Updates the counters for a latest object of `before` bytes that is replaced by one of `after` bytes. `None` stands for no
     /// object.
     pub(crate) fn count_object(
@@ -55,8 +85,9 @@ impl MetaState {
             *objects = changed(*objects, before.map(|_| 1), after.map(|_| 1));
             *bytes = changed(*bytes, before, after);
         };
-        self.count(tx, bucket, |row| change(&mut row.objects, &mut row.bytes))?;
-        change(&mut self.totals.objects, &mut self.totals.object_bytes);
+        self.change_bucket(tx, bucket, |row| change(&mut row.objects, &mut row.bytes))?;
+        let totals = &mut self.totals;
+        change(&mut totals.objects, &mut totals.object_bytes);
         Ok(())
     }
 }

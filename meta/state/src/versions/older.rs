@@ -11,7 +11,6 @@ use proto::{BucketId, ObjectKey, wire};
 use wire::Versioning;
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::pages::Cursor;
 use crate::db::tables as t;
@@ -20,9 +19,9 @@ use crate::globals::bounds::work_of;
 use crate::tenants::quota::Usage;
 use crate::tenants::rules;
 use crate::versions::lock::Released;
-use crate::versions::{ObjectEntry, no_such_object};
+use crate::versions::{ObjectEntry, VersionLayer, no_such_object};
 
-impl MetaState {
+impl VersionLayer {
     /// Puts a new object under a key, with the default retention of its bucket.
     pub(crate) fn place(
         &mut self,
@@ -86,7 +85,7 @@ impl MetaState {
             tx.delete(t::OBJECTS, found.table_key.clone());
             self.add_older(tx, bucket, key, &wire::ObjectRow { replaced_ms: row.modified_ms, ..latest })?;
         }
-        let has_older = self.buckets.get(&bucket).is_some_and(|row| row.older_versions > 0);
+        let has_older = self.bucket_rows().get(&bucket).is_some_and(|row| row.older_versions > 0);
         let newest = if has_older && !is_covered { newest_older(&tx.view(), bucket, key)? } else { None };
         if row.is_marker || is_covered || newest.is_some_and(|newest| newest.version > row.version) {
             // Expiry counts the age of an older version from this time.
@@ -244,7 +243,7 @@ impl MetaState {
 
     /// Restores the invariant after a deletion: the newest remaining version moves to `objects`, unless it is a marker.
     fn promote(&mut self, tx: &mut Tx<'_>, bucket: BucketId, key: &[u8]) -> Result<()> {
-        if self.buckets.get(&bucket).is_some_and(|row| row.older_versions == 0) {
+        if self.bucket_rows().get(&bucket).is_some_and(|row| row.older_versions == 0) {
             return Ok(());
         }
         let newest = newest_older(&tx.view(), bucket, key)?;
@@ -306,7 +305,7 @@ impl MetaState {
         bucket: BucketId,
         change: impl Fn(u64, u64) -> (u64, u64),
     ) -> Result<()> {
-        self.count(tx, bucket, |row| {
+        self.change_bucket(tx, bucket, |row| {
             (row.older_versions, row.older_bytes) = change(row.older_versions, row.older_bytes);
         })?;
         Ok(())

@@ -4,10 +4,10 @@
 //! the grace period may begin later than the departure. The history has the times during which a restored version was away.
 
 use env::StorageError;
-use proto::wire::{HistoryRow, ObjectRow};
+use proto::wire::{self, HistoryRow, ObjectRow};
 
-use crate::MetaState;
 use crate::db::tx::Tx;
+use crate::versions::VersionLayer;
 
 /// The state of a version at an earlier time.
 pub(crate) enum Past {
@@ -26,7 +26,7 @@ pub(crate) fn departure_ms(row: &ObjectRow) -> u64 {
     if row.left_ms == 0 { row.deleted_ms } else { row.left_ms }
 }
 
-impl MetaState {
+impl VersionLayer {
     /// `subject` is the version's name in the history. It may be `None` if the version is known to have no history.
     pub(crate) fn version_at(
         &self,
@@ -45,5 +45,22 @@ impl MetaState {
             Some(earlier) => Past::Changed(Box::new(earlier)),
             None => Past::Unchanged,
         })
+    }
+}
+
+/// The fields of a version that an undelete restores.
+pub(crate) fn copy_of(row: &wire::ObjectRow) -> wire::ObjectRow {
+    let s3 = row.s3.clone().map(|facts| wire::S3Facts { lock: None, ..facts });
+    let s3 = s3.filter(|facts| *facts != wire::S3Facts::default());
+    wire::ObjectRow {
+        version: 0,
+        modified_ms: 0,
+        named: false,
+        replaced_ms: 0,
+        deleted_ms: 0,
+        arrived_ms: 0,
+        left_ms: 0,
+        s3,
+        ..row.clone()
     }
 }

@@ -15,7 +15,6 @@ use proto::prost::Message;
 use proto::{BucketId, CommandId, ErrorCode, Level, ObjectKey, Timestamp, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Error, Result, invalid, refuse};
 use crate::db::pages::{Cursor, PAGE_BYTES, page_limit};
 use crate::db::parse::{check_precondition, command_id};
@@ -24,7 +23,7 @@ use crate::db::tx::{Tx, decode, for_each_row, row};
 use crate::globals::bounds::ROW_BYTES_PER_EXTENT;
 use crate::tenants::quota::Usage;
 use crate::versions::commit::{check_attributes, check_content};
-use crate::versions::{ObjectEntry, rechecks, s3_metadata};
+use crate::versions::{ObjectEntry, VersionLayer, rechecks, s3_metadata};
 
 /// Uploads that one command aborts.
 const EXPIRED_PER_TICK: usize = 16;
@@ -78,7 +77,7 @@ impl PartCounts {
     }
 }
 
-impl MetaState {
+impl VersionLayer {
     /// Whether there are uploads to abort or to forget at `now`.
     pub fn has_expired_uploads(&self, now: Timestamp) -> bool {
         !self.is_salvaging()
@@ -108,7 +107,7 @@ impl MetaState {
         }
         if self.has_bounds() {
             self.check_upload_quota(BucketId(bucket))?;
-            self.count(tx, BucketId(bucket), |row| row.upload_objects += 1)?;
+            self.change_bucket(tx, BucketId(bucket), |row| row.upload_objects += 1)?;
         }
         let row = wire::UploadRow {
             bucket,
@@ -171,7 +170,7 @@ impl MetaState {
         self.count_part(tx, id, upload, before.as_ref(), commit)?;
         let before = before.unwrap_or_default();
         self.retire_extents(tx, &before.extents)?;
-        self.count(tx, bucket, |row| {
+        self.change_bucket(tx, bucket, |row| {
             row.upload_bytes = row.upload_bytes.saturating_sub(before.size).saturating_add(commit.size);
         })?;
         let extents = self.add_extents(tx, bucket, key.as_bytes(), &extents)?;
@@ -221,7 +220,7 @@ impl MetaState {
         let changed = |objects: u64| (objects + new.objects).saturating_sub(old.objects);
         upload.quota_objects = changed(upload.quota_objects);
         tx.put(t::UPLOADS, t::command_key(id), &upload);
-        Ok(self.count(tx, bucket, |row| row.upload_objects = changed(row.upload_objects))?)
+        Ok(self.change_bucket(tx, bucket, |row| row.upload_objects = changed(row.upload_objects))?)
     }
 
     pub(crate) fn complete_upload(
@@ -365,7 +364,7 @@ impl MetaState {
             rest.extents = rest.extents.saturating_sub(part.extents);
         }
         tx.put(t::UPLOADS, t::command_key(id), &rest);
-        Ok(self.count(tx, BucketId(upload.bucket), |row| {
+        Ok(self.change_bucket(tx, BucketId(upload.bucket), |row| {
             row.upload_bytes = row.upload_bytes.saturating_sub(bytes_of_parts(parts));
             row.upload_objects = row.upload_objects.saturating_sub(upload.quota_objects - rest.quota_objects);
         })?)
@@ -380,7 +379,7 @@ impl MetaState {
         bytes: u64,
     ) -> Result<()> {
         if bytes > 0 || upload.quota_objects > 0 {
-            self.count(tx, BucketId(upload.bucket), |row| {
+            self.change_bucket(tx, BucketId(upload.bucket), |row| {
                 row.upload_bytes = row.upload_bytes.saturating_sub(bytes);
                 row.upload_objects = row.upload_objects.saturating_sub(upload.quota_objects);
             })?;
@@ -427,7 +426,7 @@ fn missing(id: CommandId) -> Error {
 }
 
 fn find(
-    state: &MetaState,
+    state: &VersionLayer,
     kv: &dyn KvRead,
     asked: &UploadRequest<'_>,
 ) -> Result<(CommandId, wire::UploadRow)> {
@@ -516,7 +515,7 @@ fn rechecked(
 /// # Errors
 ///
 /// `InvalidRequest` when the parts differ from the S3 metadata in the command, and the errors of the store.
-pub fn correct(state: &MetaState, kv: &dyn KvRead, complete: &mut wire::CompleteUpload) -> Result<()> {
+pub fn correct(state: &VersionLayer, kv: &dyn KvRead, complete: &mut wire::CompleteUpload) -> Result<()> {
     let (id, upload) = match state.open_upload(kv, &asked!(complete)) {
         Err(Error::Refused(_)) => return Ok(()),
         found => found?,
@@ -550,7 +549,7 @@ fn with_parts(created: wire::S3Facts, made: wire::S3Facts) -> wire::S3Facts {
 ///
 /// `NoSuchTenant`, `NoSuchBucket`; those of the store.
 pub fn list_uploads(
-    state: &MetaState,
+    state: &VersionLayer,
     kv: &dyn KvRead,
     list: &wire::ListUploads,
 ) -> Result<wire::ListUploadsReply> {
@@ -619,7 +618,7 @@ pub(crate) fn details(
 ///
 /// `NoSuchUpload`, `NoSuchBucket`; those of the store.
 pub fn list_parts(
-    state: &MetaState,
+    state: &VersionLayer,
     kv: &dyn KvRead,
     list: &wire::ListParts,
 ) -> Result<wire::ListPartsReply> {

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::wire::change_request::Change;
 
-use crate::MetaState;
 use crate::checks::snapshot::require;
 use crate::db::error::Result;
+use crate::sites::SiteLayer;
 
 /// Returns the keys that no locked version may need, with their tenants: they were erased, became former keys, or lost wraps on
 /// the word of one operator.
 /// `signed` has the changes between the two states, each with the number of its signers.
 pub(crate) fn compare<'a>(
-    own: &'a MetaState,
-    new: &MetaState,
+    own: &'a SiteLayer,
+    new: &SiteLayer,
     signed: &[(&Change, usize)],
 ) -> Result<BTreeSet<(&'a str, u64)>> {
     let (mut erased, mut signers_by_wrap) = (BTreeSet::new(), BTreeMap::new());
@@ -24,7 +24,7 @@ pub(crate) fn compare<'a>(
             }
             Change::RetireSealingKeys(retire) => {
                 for hash in
-                    new.keys.retirements.get(&retire.digest).into_iter().flat_map(|wraps| &wraps.hashes)
+                    new.key_rows().retirements.get(&retire.digest).into_iter().flat_map(|wraps| &wraps.hashes)
                 {
                     let most = signers_by_wrap.entry(hash).or_insert(0);
                     *most = (*signers).max(*most);
@@ -35,7 +35,7 @@ pub(crate) fn compare<'a>(
     }
     let mut unsafe_keys = BTreeSet::new();
     for (tenant, key) in own.all_keys() {
-        let kept = new.keys.tenants.get(tenant).and_then(|row| row.key(key.id));
+        let kept = new.key_rows().tenants.get(tenant).and_then(|row| row.key(key.id));
         unsafe_keys.extend(kept.filter(|kept| kept.is_former).map(|_| (tenant, key.id)));
         let wraps = kept.map_or(&[][..], |key| &key.wraps);
         if wraps.starts_with(&key.wraps) {

@@ -31,9 +31,10 @@ use crate::db::error::{Result, refuse};
 use crate::db::tables as t;
 use crate::db::tx::{CHUNK, decode, row};
 use crate::guards::requests::Request;
+use crate::map;
 use crate::map::extents::{bytes_of, extent_id};
+use crate::sites::SiteLayer;
 use crate::versions::contents::extents_from;
-use crate::{MetaState, map};
 
 /// The state whose table a pass reads.
 #[derive(Clone, Copy)]
@@ -65,8 +66,8 @@ const PASSES: &[(Side, Table)] = &[
 
 /// The comparison of a server's own state with a snapshot.
 pub struct Comparison<'a> {
-    own: &'a MetaState,
-    new: &'a MetaState,
+    own: &'a SiteLayer,
+    new: &'a SiteLayer,
     /// The shortest grace between the two states.
     grace_ms: u64,
     /// Full disks may have ended the grace of the versions that were deleted until this time.
@@ -78,7 +79,7 @@ pub struct Comparison<'a> {
     /// The earliest cluster time between the two states.
     earliest_ms: u64,
     /// The snapshot's state, with the latest retention time between the two states.
-    at_latest: MetaState,
+    at_latest: SiteLayer,
     copies: CopyComparison<'a>,
     /// The tenant keys that may have been destroyed between the two states.
     unsafe_keys: BTreeSet<(&'a str, u64)>,
@@ -104,7 +105,7 @@ struct Return {
 }
 
 impl Return {
-    fn between(own: &MetaState, new: &MetaState) -> Self {
+    fn between(own: &SiteLayer, new: &SiteLayer) -> Self {
         let (before, after, own_ms) = (own.protection(), new.protection(), own.totals.cluster_time_ms);
         let signed = changed_requests(own, new).filter_map(|(id, request)| match request.change {
             Change::SetTimeBackMs(ms) if request.is_proof() => {
@@ -127,7 +128,7 @@ impl Return {
     }
 }
 
-fn is_signed(own: &MetaState, time: &wire::Witnessed) -> bool {
+fn is_signed(own: &SiteLayer, time: &wire::Witnessed) -> bool {
     own.seconded_time(&time.testimonies) >= Some(time.time_ms)
 }
 
@@ -141,7 +142,7 @@ impl<'a> Comparison<'a> {
     /// # Errors
     ///
     /// `Forbidden`, with the difference that commands could not have made.
-    pub fn new(own: &'a MetaState, new: &'a MetaState, secret: u128) -> Result<Self> {
+    pub fn new(own: &'a SiteLayer, new: &'a SiteLayer, secret: u128) -> Result<Self> {
         require(
             new.cluster_id() == own.cluster_id() && new.level() >= own.level() && new.is_protected(),
             "it has no protection",
@@ -154,37 +155,38 @@ impl<'a> Comparison<'a> {
             && found.grace_ms >= weakest.grace_ms
             && purges_early(found) <= purges_early(weakest);
         require(is_kept, "it weakens protection without signatures")?;
-        let [before, after] = [own, new].map(|state| BTreeSet::from_iter(state.protection.voters.clone()));
+        let [before, after] = [own, new].map(|state| BTreeSet::from_iter(state.protection().voters.clone()));
         require(
             !weakest.needs_two_persons || new.approves_voters(&before, &after),
             "it changes the voters without approval",
         )?;
-        let is_known = |id: &u64| after.contains(id) || new.protection.former_members.contains(id);
+        let is_known = |id: &u64| after.contains(id) || new.protection().former_members.contains(id);
         let stays_revoked =
-            |(holder, until_ms)| new.protection.revoked_holders.get::<String>(holder) >= Some(until_ms);
+            |(holder, until_ms)| new.protection().revoked_holders.get::<String>(holder) >= Some(until_ms);
         require(
-            own.revoked.is_subset(&new.revoked)
-                && own.protection.revoked_holders.iter().all(stays_revoked)
-                && own.protection.former_members.iter().all(is_known),
+            own.revoked().is_subset(new.revoked())
+                && own.protection().revoked_holders.iter().all(stays_revoked)
+                && own.protection().former_members.iter().all(is_known),
             "it forgets a revocation",
         )?;
         check_time(own, new, released_ms, &back)?;
-        let held_ms = own.protection.held_back_ms.saturating_sub(released_ms.unwrap_or(0));
+        let held_ms = own.protection().held_back_ms.saturating_sub(released_ms.unwrap_or(0));
         let mut at_latest = new.clone();
-        at_latest.protection.retention_ms_min =
-            new.protection.retention_ms_min.max(back.latest_ms.saturating_sub(held_ms));
-        let code =
-            |state: &'a MetaState, group| state.map.profiles().get(&state.map.groups().get(group)?.profile);
+        at_latest.assume_retention_time(back.latest_ms.saturating_sub(held_ms));
+        let code = |state: &'a SiteLayer, group| {
+            state.map().profiles().get(&state.map().groups().get(group)?.profile)
+        };
         // A failure domain may become larger. A group may go with its profile, if no extent is left in it.
         let is_kept = |(own, new): (&placement::Profile, &placement::Profile)| {
             own.clone().with_failure_domain(own.failure_domain().max(new.failure_domain())) == *new
         };
         require(
-            own.map.groups().keys().all(|group| code(own, group).zip(code(new, group)).is_none_or(is_kept)),
+            own.map().groups().keys().all(|group| code(own, group).zip(code(new, group)).is_none_or(is_kept)),
             "it changes the profile of a group",
         )?;
-        let is_same = |id: &BucketId| !new.buckets.contains_key(id) || own.names_of(*id) == new.names_of(*id);
-        require(own.buckets.keys().all(is_same), "it renames a bucket")?;
+        let is_same =
+            |id: &BucketId| !new.bucket_rows().contains_key(id) || own.names_of(*id) == new.names_of(*id);
+        require(own.bucket_rows().keys().all(is_same), "it renames a bucket")?;
         require(new.totals.audit_newest >= own.totals.audit_newest, "it shortens the audit")?;
         let signed = changed_requests(own, new).filter(|(_, request)| request.is_proof());
         let signed: Vec<_> = signed
@@ -357,7 +359,7 @@ impl<'a> Comparison<'a> {
                     || found.left_ms >= self.earliest_ms
                     || self
                         .own
-                        .tasks
+                        .tasks()
                         .active()
                         .any(|task| task.kind().is_deletion() && task.created_ms == found.left_ms);
                 is_free && found.deleted_ms >= earliest_ms && may_have_left
@@ -415,7 +417,7 @@ impl<'a> Comparison<'a> {
         let extents = match table {
             t::EXTENTS => {
                 require(
-                    self.new.map.groups().contains_key(&t::extent_of(key)?.0),
+                    self.new.map().groups().contains_key(&t::extent_of(key)?.0),
                     "it has an extent without a group",
                 )?;
                 self.book((t::extent_of(key)?, decode::<wire::ExtentRow>(table, value)?.length), -1);
@@ -475,9 +477,9 @@ fn purges_early(safeguards: wire::Safeguards) -> bool {
 }
 
 /// [`signed_changes`] checks the signatures of these orders.
-fn ordered_purges(state: &MetaState) -> BTreeMap<&str, u64> {
+fn ordered_purges(state: &SiteLayer) -> BTreeMap<&str, u64> {
     let mut ordered = BTreeMap::new();
-    for request in state.requests.values().filter(|request| request.is_proof()) {
+    for request in state.requests().values().filter(|request| request.is_proof()) {
         if let Change::PurgeDeleted(purge) = &request.change {
             let until_ms = ordered.entry(purge.tenant.as_str()).or_default();
             *until_ms = purge.until_ms.max(*until_ms);
@@ -486,29 +488,31 @@ fn ordered_purges(state: &MetaState) -> BTreeMap<&str, u64> {
     ordered
 }
 
-fn buckets_by_name(state: &MetaState) -> BTreeMap<Bytes, Vec<BucketId>> {
+fn buckets_by_name(state: &SiteLayer) -> BTreeMap<Bytes, Vec<BucketId>> {
     let mut buckets = BTreeMap::<_, Vec<_>>::new();
-    for (id, (tenant, name)) in state.buckets.keys().filter_map(|id| Some((*id, state.names_of(*id)?))) {
+    for (id, (tenant, name)) in state.bucket_rows().keys().filter_map(|id| Some((*id, state.names_of(*id)?)))
+    {
         buckets.entry(t::deleted_of(tenant, name)).or_default().push(id);
     }
     buckets
 }
 
 fn changed_requests<'a>(
-    own: &'a MetaState,
-    new: &'a MetaState,
+    own: &'a SiteLayer,
+    new: &'a SiteLayer,
 ) -> impl Iterator<Item = (&'a proto::CommandId, &'a Request)> {
-    new.requests.iter().filter(|(id, request)| own.requests.get(id) != Some(request))
+    new.requests().iter().filter(|(id, request)| own.requests().get(id) != Some(request))
 }
 
 /// The weakest settings that signed changes allow between the two states, and the time that they release, if any does.
 fn signed_changes(
-    own: &MetaState,
-    new: &MetaState,
+    own: &SiteLayer,
+    new: &SiteLayer,
     then: Timestamp,
 ) -> Result<(wire::Safeguards, Option<u64>)> {
-    let is_kept = |(id, request): (_, &Request)| !request.is_proof() || new.requests.get(id) == Some(request);
-    require(own.requests.iter().all(is_kept), "it forgets a signed change")?;
+    let is_kept =
+        |(id, request): (_, &Request)| !request.is_proof() || new.requests().get(id) == Some(request);
+    require(own.requests().iter().all(is_kept), "it forgets a signed change")?;
     let mut done: Vec<_> = changed_requests(own, new).filter(|(_, request)| request.is_proof()).collect();
     done.sort_by_key(|(_, request)| request.signed.done_index);
     let (mut weakest, mut released_ms) = (own.safeguards(), None::<u64>);
@@ -527,7 +531,7 @@ fn signed_changes(
     Ok((weakest, released_ms))
 }
 
-fn check_time(own: &MetaState, new: &MetaState, released_ms: Option<u64>, back: &Return) -> Result<()> {
+fn check_time(own: &SiteLayer, new: &SiteLayer, released_ms: Option<u64>, back: &Return) -> Result<()> {
     let (before, after) = (own.protection(), new.protection());
     let is_witnessed =
         after.time == before.time || after.time.as_ref().is_some_and(|time| is_signed(own, time));

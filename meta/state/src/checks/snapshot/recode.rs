@@ -3,20 +3,20 @@
 use env::KvRead;
 use proto::{GroupId, Timestamp, wire};
 
-use crate::MetaState;
 use crate::checks::snapshot::require;
 use crate::db::error::Result;
 use crate::db::parse::is_over;
 use crate::db::tables as t;
 use crate::db::tx::row;
-use crate::features::recode::is_weaker;
 use crate::features::recode::swap::may_follow;
+use crate::features::recode::{self, is_weaker};
 use crate::map::extents::extent_id;
 use crate::map::forwarding::old_of;
 use crate::map::swaps;
+use crate::sites::SiteLayer;
 
 /// A state with its rows.
-pub(crate) type View<'a> = (&'a MetaState, &'a dyn KvRead);
+pub(crate) type View<'a> = (&'a SiteLayer, &'a dyn KvRead);
 
 /// Checks a forwarding row of the own state. The old extent may be gone from the disks once it is released, so the row then stays
 /// as it is, or goes with the owner.
@@ -43,7 +43,7 @@ pub(crate) fn check_found(
         return Ok(());
     }
     let evidence = row(new_rows, t::SWAPS, &swaps::evidence_key(found.batch))?.unwrap_or_default();
-    let batch = own.signed_swaps(&evidence, earliest)?;
+    let batch = recode::signed_swaps(own, &evidence, earliest)?;
     let old = old_of(key, found)?;
     let is_signed = batch.swaps.iter().any(|swap| swap.old.as_ref() == Some(&old) && swap.new == found.new);
     require(is_signed, "it forwards an extent without the signatures of two storage nodes")?;
@@ -51,7 +51,7 @@ pub(crate) fn check_found(
     let profile = |group| {
         [new, own]
             .into_iter()
-            .find_map(|state| state.map.profiles().get(&state.map.groups().get(&GroupId(group))?.profile))
+            .find_map(|state| state.map().profiles().get(&state.map().groups().get(&GroupId(group))?.profile))
     };
     for group in found.new.iter().chain([&old]).map(|extent| extent.group) {
         let signed = batch.group(group).and_then(|signed| Some((signed.code?, signed.shard_bytes)));
@@ -67,11 +67,11 @@ pub(crate) fn check_found(
         require(is_valid, "it forwards an extent to one that may have been dropped")?;
         // The old profile may have got a larger failure domain after the swap, so the own state counts.
         let before = own
-            .map
+            .map()
             .groups()
             .get(&GroupId(old.group))
-            .and_then(|group| own.map.profiles().get(&group.profile));
-        let after = new.map.groups().get(&GroupId(successor.group)).and_then(|group| profile(group.id.0));
+            .and_then(|group| own.map().profiles().get(&group.profile));
+        let after = new.map().groups().get(&GroupId(successor.group)).and_then(|group| profile(group.id.0));
         let weakens = after.zip(before).is_some_and(|(after, before)| is_weaker(after, before));
         require(
             new.signed_recodes().any(|order| order.may_weaken || !weakens),

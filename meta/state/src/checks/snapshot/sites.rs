@@ -10,18 +10,17 @@ use proto::Timestamp;
 use proto::wire::change_request::Change;
 use proto::wire::{Collection, CopyHead, ObjectRow, Point, SitePhase};
 
-use crate::MetaState;
 use crate::checks::snapshot::{constant, require};
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::{CHUNK, decode, row};
-use crate::sites::keys;
 use crate::sites::points::read_point;
+use crate::sites::{SiteLayer, keys};
 
 /// The comparison of the copies in a server's own state with those in a snapshot.
 pub(crate) struct CopyComparison<'a> {
-    own: &'a MetaState,
-    new: &'a MetaState,
+    own: &'a SiteLayer,
+    new: &'a SiteLayer,
     /// The earliest cluster time and the latest retention time between the two states.
     time_ms: Range<u64>,
     /// The shortest retention between the two states.
@@ -37,8 +36,8 @@ pub(crate) struct CopyComparison<'a> {
 impl<'a> CopyComparison<'a> {
     /// `signed` has the changes that operators have signed between the two states.
     pub(crate) fn new(
-        own: &'a MetaState,
-        new: &'a MetaState,
+        own: &'a SiteLayer,
+        new: &'a SiteLayer,
         signed: &[&Change],
         time: Range<Timestamp>,
     ) -> Result<Self> {
@@ -67,12 +66,12 @@ impl<'a> CopyComparison<'a> {
         };
 
         let is_vault =
-            |state: &MetaState| matches!(state.phase(), SitePhase::Converting | SitePhase::Following);
+            |state: &SiteLayer| matches!(state.phase(), SitePhase::Converting | SitePhase::Following);
         let is_signed = |change: Option<Change>| change.is_some_and(|change| signed.contains(&&change));
         let follows = after.follow != before.follow || is_vault(new) && !is_vault(own);
         let takes_over = after.take_over != before.take_over || !is_vault(new) && is_vault(own);
         // One operator sets the retention only of a vault that is empty.
-        let may_be_empty = own.sites.heads.values().all(|head| comparison.may_forget(head));
+        let may_be_empty = own.site_rows().heads.values().all(|head| comparison.may_forget(head));
         require(
             (!follows || is_signed(after.follow.clone().map(Change::Follow)))
                 && (!takes_over || is_signed(after.take_over.map(Change::TakeOver)))
@@ -191,8 +190,14 @@ impl<'a> CopyComparison<'a> {
     }
 }
 
-fn dropped_tenants(state: &MetaState) -> BTreeSet<String> {
-    state.sites.tenants.values().filter(|copy| copy.drops_history).map(|copy| copy.tenant.clone()).collect()
+fn dropped_tenants(state: &SiteLayer) -> BTreeSet<String> {
+    state
+        .site_rows()
+        .tenants
+        .values()
+        .filter(|copy| copy.drops_history)
+        .map(|copy| copy.tenant.clone())
+        .collect()
 }
 
 /// Only the time up to which a point holds can change.

@@ -5,10 +5,10 @@ use env::{KeyRange, KvRead, Order, Table};
 use proto::wire::{self, ObjectRow, Quantity};
 use proto::{BucketId, TenantName};
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::tables as t;
 use crate::db::tx::{CHUNK, decode, for_each_row, row};
+use crate::sites::SiteLayer;
 
 /// An object moves through the tables in this order, so a count misses none that is completed, replaced or deleted meanwhile.
 const TABLES: [Table; 4] = [t::OPEN_UPLOADS, t::OBJECTS, t::VERSIONS, t::DELETED];
@@ -19,7 +19,7 @@ const TABLES: [Table; 4] = [t::OPEN_UPLOADS, t::OBJECTS, t::VERSIONS, t::DELETED
 ///
 /// `InvalidRequest`; those of the store.
 pub fn count(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     count: &wire::CountEncrypted,
 ) -> Result<wire::CountEncryptedReply> {
@@ -59,12 +59,14 @@ pub fn count(
 }
 
 /// The rows of a tenant in a table, in their order. Buckets that are being deleted count, too.
-fn ranges(state: &MetaState, tenant: &str, table: Table) -> Vec<KeyRange> {
+fn ranges(state: &SiteLayer, tenant: &str, table: Table) -> Vec<KeyRange> {
     if table == t::DELETED {
         return vec![KeyRange::prefix(&t::tenant_key(tenant, &[]))];
     }
-    let own =
-        state.buckets.keys().filter(|id| state.names_of(**id).is_some_and(|(owner, _)| owner == tenant));
+    let own = state
+        .bucket_rows()
+        .keys()
+        .filter(|id| state.names_of(**id).is_some_and(|(owner, _)| owner == tenant));
     own.map(|id| t::rows_of(id.0)).collect()
 }
 
@@ -93,7 +95,7 @@ fn class_of<'a>(counts: &'a mut wire::CountEncryptedReply, row: &ObjectRow) -> &
 ///
 /// Those of the store.
 pub fn for_each_encrypted(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     mut visit: impl FnMut(&str, &str, &[u8], &wire::Encryption),
 ) -> Result<()> {

@@ -6,14 +6,14 @@ use proto::prost::Message;
 use proto::wire::command::Action;
 use proto::{TenantName, wire};
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::pages::fill_page;
+use crate::sites::SiteLayer;
 
 /// Most erasures in the status.
 const ERASURES_MAX: usize = 100;
 
-fn check_level(state: &MetaState) -> Result<()> {
+fn check_level(state: &SiteLayer) -> Result<()> {
     Ok(state.allows(&Action::AddTenantKey(wire::AddTenantKey::default()))?)
 }
 
@@ -22,7 +22,7 @@ fn check_level(state: &MetaState) -> Result<()> {
 /// # Errors
 ///
 /// `UpgradeNeeded`, `InvalidRequest`.
-pub fn get(state: &MetaState, get: &wire::GetTenantKeys) -> Result<wire::GetTenantKeysReply> {
+pub fn get(state: &SiteLayer, get: &wire::GetTenantKeys) -> Result<wire::GetTenantKeysReply> {
     check_level(state)?;
     if !get.tenant.is_empty() {
         get.tenant.parse::<TenantName>()?;
@@ -38,9 +38,9 @@ pub fn get(state: &MetaState, get: &wire::GetTenantKeys) -> Result<wire::GetTena
 /// # Errors
 ///
 /// `UpgradeNeeded`.
-pub fn list(state: &MetaState, after: &str, mut page_bytes: usize) -> Result<wire::ListTenantKeysReply> {
+pub fn list(state: &SiteLayer, after: &str, mut page_bytes: usize) -> Result<wire::ListTenantKeysReply> {
     check_level(state)?;
-    let rows = state.keys.tenants.range::<str, _>((Excluded(after), Unbounded));
+    let rows = state.key_rows().tenants.range::<str, _>((Excluded(after), Unbounded));
     let (tenants, more) = fill_page(rows.map(|(_, row)| row.clone()), &mut page_bytes);
     Ok(wire::ListTenantKeysReply {
         tenants,
@@ -55,9 +55,9 @@ pub fn list(state: &MetaState, after: &str, mut page_bytes: usize) -> Result<wir
 /// # Errors
 ///
 /// `UpgradeNeeded`.
-pub fn list_secrets(state: &MetaState, after: &str, mut page_bytes: usize) -> Result<wire::ListSecretsReply> {
+pub fn list_secrets(state: &SiteLayer, after: &str, mut page_bytes: usize) -> Result<wire::ListSecretsReply> {
     check_level(state)?;
-    let rows = state.access_keys.range::<str, _>((Excluded(after), Unbounded));
+    let rows = state.access_key_rows().range::<str, _>((Excluded(after), Unbounded));
     let (keys, more) = fill_page(rows.map(|(_, key)| key.clone()), &mut page_bytes);
     Ok(wire::ListSecretsReply { keys, more })
 }
@@ -67,14 +67,14 @@ pub fn list_secrets(state: &MetaState, after: &str, mut page_bytes: usize) -> Re
 /// # Errors
 ///
 /// `UpgradeNeeded`.
-pub fn news(state: &MetaState) -> Result<wire::ReportSealingKeysReply> {
+pub fn news(state: &SiteLayer) -> Result<wire::ReportSealingKeysReply> {
     check_level(state)?;
     let crc = state.tenant_keys().fold(0, |crc, row| crc32c::crc32c_append(crc, &row.encode_to_vec()));
     Ok(wire::ReportSealingKeysReply { sealing: Some(state.sealing().clone()), keys_version: crc.into() })
 }
 
 /// The unfinished work of operators. `None` while the cluster has no current sealing key, or serves no tenants.
-pub fn status(state: &MetaState) -> Option<wire::KeysStatus> {
+pub fn status(state: &SiteLayer) -> Option<wire::KeysStatus> {
     let sealing = Some(state.sealing()).filter(|it| it.current != 0 && state.check_serving().is_ok())?;
     let is_behind = |sealed: &bytes::Bytes| state.check_sealed(sealed).is_err();
     let keys = state.all_keys().filter(|(_, key)| key.wraps.iter().any(is_behind));

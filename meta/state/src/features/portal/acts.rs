@@ -14,10 +14,15 @@ use proto::wire::{
 use super::events::Entry;
 use super::sessions::Visit;
 use super::{PortalResult, buckets, roster, rows, settled};
-use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::features::portal::buckets::{check_bucket_count, create_own_bucket, set_own_bucket};
+use crate::features::portal::events::record_in_portal;
+use crate::features::portal::files::undelete_for_member;
+use crate::features::portal::sessions::{sign_in, sign_out, visit};
+use crate::features::restore;
+use crate::sites::SiteLayer;
 use crate::tenants::quota::Usage;
 
 /// The acts of one member, refused ones included. This bounds the member's records in the audit log.
@@ -27,216 +32,232 @@ const INVITATIONS_PER_DAY: u32 = 200;
 /// The portal adds no access key to a tenant that has this many.
 const KEYS_MAX: usize = 200;
 
-impl MetaState {
-    pub(crate) fn portal_act(&mut self, tx: &mut Tx<'_>, act: PortalAct) -> Result<Outcome> {
-        let (Some(session), Some(request)) = (&act.session, &act.request) else {
-            return Err(invalid("the command has no session, or no request"));
-        };
-        let rows_before = tx.rows_written;
-        let done = match &request.call {
-            Some(Call::SignIn(_)) => self.sign_in(tx, session, &act),
-            Some(Call::SignOut(_)) => self.sign_out(tx, session),
-            Some(call) => self.act_of_member(tx, session, request, call, &act),
-            None => return Err(invalid("the request has no call")),
-        };
-        let refusal = settled(done)?.err();
-        // No tenant could pay for the stored refusal of a person who is no member. Like other refusals, it has changed nothing.
-        tx.needs_no_stored_reply = refusal.is_some() && tx.rows_written == rows_before;
-        Ok(Outcome::PortalAct(wire::PortalActReply { refusal }))
-    }
+pub(crate) fn portal_act(state: &mut SiteLayer, tx: &mut Tx<'_>, act: PortalAct) -> Result<Outcome> {
+    let (Some(session), Some(request)) = (&act.session, &act.request) else {
+        return Err(invalid("the command has no session, or no request"));
+    };
+    let rows_before = tx.rows_written;
+    let done = match &request.call {
+        Some(Call::SignIn(_)) => sign_in(state, tx, session, &act),
+        Some(Call::SignOut(_)) => sign_out(state, tx, session),
+        Some(call) => act_of_member(state, tx, session, request, call, &act),
+        None => return Err(invalid("the request has no call")),
+    };
+    let refusal = settled(done)?.err();
+    // No tenant could pay for the stored refusal of a person who is no member. Like other refusals, it has changed nothing.
+    tx.needs_no_stored_reply = refusal.is_some() && tx.rows_written == rows_before;
+    Ok(Outcome::PortalAct(wire::PortalActReply { refusal }))
+}
 
-    /// Admits the act, carries it out, and records it or its refusal.
-    fn act_of_member(
-        &mut self,
-        tx: &mut Tx<'_>,
-        session: &PortalSession,
-        request: &wire::PortalRequest,
-        call: &Call,
-        act: &PortalAct,
-    ) -> PortalResult<()> {
-        let Visit { mut row, mut roster, member } =
-            self.visit(&tx.view(), session, &request.tenant, tx.now)?;
-        // Nothing stands in the way of a freeze. It can happen only once for each thaw.
-        if !matches!(call, Call::Freeze(_)) || self.is_frozen(&roster.tenant) {
-            if row.form_ids.contains(&request.form_id) {
-                return Err(PortalProblem::Repeated
-                    .because("this form was sent already, and its change was made")
-                    .into());
-            }
-            if member.acts >= ACTS_PER_DAY {
-                let sentence = format!(
-                    "this account has asked for {ACTS_PER_DAY} changes today: wait until midnight UTC"
-                );
-                return Err(PortalProblem::RateLimited.because(sentence).into());
-            }
+/// Admits the act, carries it out, and records it or its refusal.
+fn act_of_member(
+    state: &mut SiteLayer,
+    tx: &mut Tx<'_>,
+    session: &PortalSession,
+    request: &wire::PortalRequest,
+    call: &Call,
+    act: &PortalAct,
+) -> PortalResult<()> {
+    let Visit { mut row, mut roster, member } = visit(state, &tx.view(), session, &request.tenant, tx.now)?;
+    // Nothing stands in the way of a freeze. It can happen only once for each thaw.
+    if !matches!(call, Call::Freeze(_)) || state.is_frozen(&roster.tenant) {
+        if row.form_ids.contains(&request.form_id) {
+            return Err(PortalProblem::Repeated
+                .because("this form was sent already, and its change was made")
+                .into());
         }
-        roster.members.iter_mut().filter(|it| it.id == member.id).for_each(|it| it.acts += 1);
-        let entry = describe(&roster, call, act);
-
-        tx.person = format!("{} in the portal", quoted(&member.name));
-        let done = match member.may(call, session) {
-            Ok(()) => settled(self.carry_out_act(tx, &mut roster, &member.name, call, act))?,
-            refused => refused,
-        };
-        tx.person.clear();
-
-        let problem = done.as_ref().err().map(PortalRefusal::problem);
-        self.record_in_portal(tx, &mut roster, Some(&member), Entry { problem, ..entry })?;
-        if done.is_ok() && request.form_id != 0 {
-            row.form_ids.push(request.form_id);
-            tx.put(t::PORTAL, rows::session(session), &row);
-        }
-        Ok(done?)
-    }
-
-    fn carry_out_act(
-        &mut self,
-        tx: &mut Tx<'_>,
-        roster: &mut PortalRoster,
-        person: &str,
-        call: &Call,
-        act: &PortalAct,
-    ) -> PortalResult<()> {
-        let tenant = roster.tenant.clone();
-        let action = match call {
-            Call::Freeze(_) => Action::Freeze(wire::Freeze { tenant, ..Default::default() }),
-            Call::CreateBucket(create) => return self.create_own_bucket(tx, &tenant, create, &act.profile),
-            Call::EnableVersioning(bucket) => buckets::versioning(&tenant, bucket),
-            Call::SetBucket(set) => return self.set_own_bucket(tx, &tenant, set, act),
-            Call::DeleteBucket(bucket) => {
-                self.check_no_restore(&tenant)?;
-                Action::DeleteBucket(wire::DeleteBucket {
-                    tenant,
-                    bucket: bucket.clone(),
-                    ..Default::default()
-                })
-            }
-            Call::Undelete(asked) => {
-                return self.undelete_for_member(tx, &tenant, &asked.bucket, &act.versions);
-            }
-            Call::CreateKey(_) => return self.add_own_key(tx, roster, person, act, None),
-            Call::ReplaceKey(replace) => return self.add_own_key(tx, roster, person, act, Some(&replace.id)),
-            Call::RemoveKey(id) => {
-                self.own_key(&tenant, id)?;
-                Action::DeleteAccessKey(wire::DeleteAccessKey { id: id.clone(), ..Default::default() })
-            }
-            Call::Invite(_) => return Ok(invite(tx, roster, person, act)?),
-            Call::RemovePerson(id) => return Ok(remove_person(roster, id)?),
-            Call::StartRestore(restore) => {
-                if self.level() >= proto::Level::HISTORIES {
-                    self.check_own_past(&tenant, restore.as_of_ms)?;
-                }
-                let own = restore.of(&tenant, self.level());
-                self.check_own_restore(&tenant, &own, restore.bytes_total)?;
-                Action::BeginRestore(wire::BeginRestore {
-                    restore: Some(own),
-                    versions_total: restore.versions_total,
-                    bytes_total: restore.bytes_total,
-                    ..Default::default()
-                })
-            }
-            Call::ExportUsage(_) => return Ok(()),
-            _ => return Err(PortalProblem::Invalid.because("the call is not a change").into()),
-        };
-        Ok(self.handle(tx, action).map(drop)?)
-    }
-
-    pub(super) fn own_key(&self, tenant: &str, id: &str) -> Result<&wire::AccessKey, PortalRefusal> {
-        self.access_keys.get(id).filter(|key| key.tenant == tenant).ok_or_else(PortalRefusal::no_such_key)
-    }
-
-    /// Only the replacement of an operator's valid key may configure buckets. A replacement keeps the limit and the counted losses.
-    fn add_own_key(
-        &mut self,
-        tx: &mut Tx<'_>,
-        roster: &mut PortalRoster,
-        person: &str,
-        act: &PortalAct,
-        replaces: Option<&str>,
-    ) -> PortalResult<()> {
-        let (key, tenant) = (act.key.clone().unwrap_or_default(), &roster.tenant);
-        let old = replaces.map(|id| self.own_key(tenant, id).cloned()).transpose()?;
-        check_key(&key, tx.now.as_millis())?;
-        let configures =
-            key.grants.iter().any(|it| it.prefix.is_empty() && it.rights.contains(&Right::Configure.into()));
-        let is_allowed = old.as_ref().map_or(!configures, |old| {
-            let has_ended = (1..=tx.now.as_millis()).contains(&old.expires_ms);
-            old.grants == key.grants && old.suspended_ms == 0 && !(configures && has_ended)
-        });
-        if !is_allowed || key.tenant != *tenant {
-            return Err(PortalProblem::Forbidden.because("only operators make such an access key").into());
-        }
-        for grant in key.grants.iter().filter(|grant| old.is_none() && !grant.bucket.is_empty()) {
-            self.bucket(tenant, &grant.bucket)?;
-        }
-        if self.access_keys.values().filter(|key| key.tenant == *tenant).count() >= KEYS_MAX {
-            let sentence = format!("the tenant has {KEYS_MAX} access keys: remove one first");
-            return Err(PortalProblem::LimitReached.because(sentence).into());
-        }
-        let id = key.id.clone();
-        self.handle(tx, Action::AddAccessKey(wire::AddAccessKey { key: Some(key), ..Default::default() }))?;
-        let old = old.unwrap_or_default();
-        self.change_access_key(tx, &id, |key| (key.limit, key.losses) = (old.limit, old.losses));
-        let (created_by, created_ms) = (person.to_owned(), tx.now.as_millis());
-        roster.keys.push(wire::PortalKeyOrigin { id, created_by, created_ms, replaces: old.id });
-        Ok(())
-    }
-
-    /// The deleted versions of a removed tenant lie under its name. Only an operator may give them to a later tenant.
-    pub(super) fn check_own_past(&self, tenant: &str, as_of_ms: u64) -> Result<(), PortalRefusal> {
-        let created_ms = self.tenant(tenant)?.created_ms;
-        let has_predecessor =
-            self.ledger(tenant).is_some_and(|ledger| ledger.row_bytes > 0 && ledger.oldest_ms <= created_ms);
-        if has_predecessor && as_of_ms < created_ms {
-            return Err(PortalProblem::Forbidden
-                .because("the tenant did not exist at that time: choose a later time, or ask an operator"));
-        }
-        Ok(())
-    }
-
-    pub(super) fn check_no_restore(&self, tenant: &str) -> Result<(), PortalRefusal> {
-        if self.restore_of(tenant).is_some() {
-            return Err(
-                PortalProblem::RestoreRunning.because("a restore is under way: wait until it has ended")
-            );
-        }
-        Ok(())
-    }
-
-    /// No limit stops a restore. So a restore in place needs a freeze, which keeps all replaced versions until an operator has
-    /// looked. A copy needs room for the bytes of its preview, and fails at the quota. Below level 4, no quota stops it, so it
-    /// needs room for the present objects of its bucket.
-    fn check_own_restore(
-        &self,
-        tenant: &str,
-        restore: &wire::Restore,
-        planned_bytes: u64,
-    ) -> Result<(), PortalRefusal> {
-        self.check_no_restore(tenant)?;
-        if restore.into.is_empty() {
+        if member.acts >= ACTS_PER_DAY {
             let sentence =
-                "a restore in place needs a frozen tenant: freeze it first, or restore into a new bucket";
-            return if self.is_frozen(tenant) {
-                Ok(())
-            } else {
-                Err(PortalProblem::NotFrozen.because(sentence))
-            };
+                format!("this account has asked for {ACTS_PER_DAY} changes today: wait until midnight UTC");
+            return Err(PortalProblem::RateLimited.because(sentence).into());
         }
-        self.check_bucket_count(tenant)?;
-        let (row, source) = (self.tenant(tenant)?, self.bucket(tenant, &restore.bucket));
-        let present =
-            source.map_or(Usage::default(), |it| Usage { objects: it.objects, ..Usage::part(it.bytes) });
-        let copy =
-            if self.level() >= proto::Level::SELF_SERVICE { Usage::object(planned_bytes) } else { present };
-        let after = self.usage.get(&TenantId(row.id)).copied().unwrap_or_default().plus(copy);
-        let wire::Quota { bytes, objects } = row.quota.unwrap_or_default();
-        if bytes.is_some_and(|most| after.bytes > most) || objects.is_some_and(|most| after.objects > most) {
-            return Err(PortalProblem::LimitReached.because(
-                "the quota has no room for a copy of the bucket: restore in place, or ask an operator",
-            ));
-        }
-        Ok(())
     }
+    roster.members.iter_mut().filter(|it| it.id == member.id).for_each(|it| it.acts += 1);
+    let entry = describe(&roster, call, act);
+
+    tx.person = format!("{} in the portal", quoted(&member.name));
+    let done = match member.may(call, session) {
+        Ok(()) => settled(carry_out_act(state, tx, &mut roster, &member.name, call, act))?,
+        refused => refused,
+    };
+    tx.person.clear();
+
+    let problem = done.as_ref().err().map(PortalRefusal::problem);
+    record_in_portal(state, tx, &mut roster, Some(&member), Entry { problem, ..entry })?;
+    if done.is_ok() && request.form_id != 0 {
+        row.form_ids.push(request.form_id);
+        tx.put(t::PORTAL, rows::session(session), &row);
+    }
+    Ok(done?)
+}
+
+fn carry_out_act(
+    state: &mut SiteLayer,
+    tx: &mut Tx<'_>,
+    roster: &mut PortalRoster,
+    person: &str,
+    call: &Call,
+    act: &PortalAct,
+) -> PortalResult<()> {
+    let tenant = roster.tenant.clone();
+    let action = match call {
+        Call::Freeze(_) => Action::Freeze(wire::Freeze { tenant, ..Default::default() }),
+        Call::CreateBucket(create) => return create_own_bucket(state, tx, &tenant, create, &act.profile),
+        Call::EnableVersioning(bucket) => buckets::versioning(&tenant, bucket),
+        Call::SetBucket(set) => return set_own_bucket(state, tx, &tenant, set, act),
+        Call::DeleteBucket(bucket) => {
+            check_no_restore(state, &tenant)?;
+            Action::DeleteBucket(wire::DeleteBucket { tenant, bucket: bucket.clone(), ..Default::default() })
+        }
+        Call::Undelete(asked) => {
+            return undelete_for_member(state, tx, &tenant, &asked.bucket, &act.versions);
+        }
+        Call::CreateKey(_) => return add_own_key(state, tx, roster, person, act, None),
+        Call::ReplaceKey(replace) => return add_own_key(state, tx, roster, person, act, Some(&replace.id)),
+        Call::RemoveKey(id) => {
+            own_key(state, &tenant, id)?;
+            Action::DeleteAccessKey(wire::DeleteAccessKey { id: id.clone(), ..Default::default() })
+        }
+        Call::Invite(_) => return Ok(invite(tx, roster, person, act)?),
+        Call::RemovePerson(id) => return Ok(remove_person(roster, id)?),
+        Call::StartRestore(restore) => {
+            if state.level() >= proto::Level::HISTORIES {
+                check_own_past(state, &tenant, restore.as_of_ms)?;
+            }
+            let own = restore.of(&tenant, state.level());
+            check_own_restore(state, &tenant, &own, restore.bytes_total)?;
+            Action::BeginRestore(wire::BeginRestore {
+                restore: Some(own),
+                versions_total: restore.versions_total,
+                bytes_total: restore.bytes_total,
+                ..Default::default()
+            })
+        }
+        Call::ExportUsage(_) => return Ok(()),
+        _ => return Err(PortalProblem::Invalid.because("the call is not a change").into()),
+    };
+    Ok(run_command(state, tx, action)?)
+}
+
+/// Carries out one of the few commands that the portal may cause. It passes the same guards as a client's command.
+pub(super) fn run_command(state: &mut SiteLayer, tx: &mut Tx<'_>, action: Action) -> Result<()> {
+    state.check_phase(&action)?;
+    let watch = state.begin_watch(tx, &action)?;
+    match action {
+        Action::Freeze(freeze) => state.freeze(tx, freeze)?,
+        Action::CreateBucket(create) => state.create_bucket(tx, create)?,
+        Action::SetBucket(set) => state.set_bucket(tx, set)?,
+        Action::SetBucketLock(set) => state.set_bucket_lock(tx, set)?,
+        Action::DeleteBucket(delete) => state.delete_bucket(tx, delete)?,
+        Action::AddAccessKey(add) => state.add_access_key(tx, add)?,
+        Action::DeleteAccessKey(delete) => state.delete_access_key(tx, delete)?,
+        Action::BeginRestore(begin) => restore::begin_restore(state, tx, begin)?,
+        other => return Err(invalid(format!("the portal cannot send the command {}", other.name()))),
+    };
+    state.end_watch(tx, watch)
+}
+
+pub(super) fn own_key<'a>(
+    state: &'a SiteLayer,
+    tenant: &str,
+    id: &str,
+) -> Result<&'a wire::AccessKey, PortalRefusal> {
+    state.access_key_rows().get(id).filter(|key| key.tenant == tenant).ok_or_else(PortalRefusal::no_such_key)
+}
+
+/// Only the replacement of an operator's valid key may configure buckets. A replacement keeps the limit and the counted losses.
+fn add_own_key(
+    state: &mut SiteLayer,
+    tx: &mut Tx<'_>,
+    roster: &mut PortalRoster,
+    person: &str,
+    act: &PortalAct,
+    replaces: Option<&str>,
+) -> PortalResult<()> {
+    let (key, tenant) = (act.key.clone().unwrap_or_default(), &roster.tenant);
+    let old = replaces.map(|id| own_key(state, tenant, id).cloned()).transpose()?;
+    check_key(&key, tx.now.as_millis())?;
+    let configures =
+        key.grants.iter().any(|it| it.prefix.is_empty() && it.rights.contains(&Right::Configure.into()));
+    let is_allowed = old.as_ref().map_or(!configures, |old| {
+        let has_ended = (1..=tx.now.as_millis()).contains(&old.expires_ms);
+        old.grants == key.grants && old.suspended_ms == 0 && !(configures && has_ended)
+    });
+    if !is_allowed || key.tenant != *tenant {
+        return Err(PortalProblem::Forbidden.because("only operators make such an access key").into());
+    }
+    for grant in key.grants.iter().filter(|grant| old.is_none() && !grant.bucket.is_empty()) {
+        state.bucket(tenant, &grant.bucket)?;
+    }
+    if state.access_key_rows().values().filter(|key| key.tenant == *tenant).count() >= KEYS_MAX {
+        let sentence = format!("the tenant has {KEYS_MAX} access keys: remove one first");
+        return Err(PortalProblem::LimitReached.because(sentence).into());
+    }
+    let id = key.id.clone();
+    run_command(
+        state,
+        tx,
+        Action::AddAccessKey(wire::AddAccessKey { key: Some(key), ..Default::default() }),
+    )?;
+    let old = old.unwrap_or_default();
+    state.change_access_key(tx, &id, |key| (key.limit, key.losses) = (old.limit, old.losses));
+    let (created_by, created_ms) = (person.to_owned(), tx.now.as_millis());
+    roster.keys.push(wire::PortalKeyOrigin { id, created_by, created_ms, replaces: old.id });
+    Ok(())
+}
+
+/// The deleted versions of a removed tenant lie under its name. Only an operator may give them to a later tenant.
+pub(super) fn check_own_past(state: &SiteLayer, tenant: &str, as_of_ms: u64) -> Result<(), PortalRefusal> {
+    let created_ms = state.tenant(tenant)?.created_ms;
+    let has_predecessor =
+        state.ledger(tenant).is_some_and(|ledger| ledger.row_bytes > 0 && ledger.oldest_ms <= created_ms);
+    if has_predecessor && as_of_ms < created_ms {
+        return Err(PortalProblem::Forbidden
+            .because("the tenant did not exist at that time: choose a later time, or ask an operator"));
+    }
+    Ok(())
+}
+
+pub(super) fn check_no_restore(state: &SiteLayer, tenant: &str) -> Result<(), PortalRefusal> {
+    if state.restore_of(tenant).is_some() {
+        return Err(PortalProblem::RestoreRunning.because("a restore is under way: wait until it has ended"));
+    }
+    Ok(())
+}
+
+/// No limit stops a restore. So a restore in place needs a freeze, which keeps all replaced versions until an operator has
+/// looked. A copy needs room for the bytes of its preview, and fails at the quota. Below level 4, no quota stops it, so it
+/// needs room for the present objects of its bucket.
+fn check_own_restore(
+    state: &SiteLayer,
+    tenant: &str,
+    restore: &wire::Restore,
+    planned_bytes: u64,
+) -> Result<(), PortalRefusal> {
+    check_no_restore(state, tenant)?;
+    if restore.into.is_empty() {
+        let sentence =
+            "a restore in place needs a frozen tenant: freeze it first, or restore into a new bucket";
+        return if state.is_frozen(tenant) {
+            Ok(())
+        } else {
+            Err(PortalProblem::NotFrozen.because(sentence))
+        };
+    }
+    check_bucket_count(state, tenant)?;
+    let (row, source) = (state.tenant(tenant)?, state.bucket(tenant, &restore.bucket));
+    let present =
+        source.map_or(Usage::default(), |it| Usage { objects: it.objects, ..Usage::part(it.bytes) });
+    let copy =
+        if state.level() >= proto::Level::SELF_SERVICE { Usage::object(planned_bytes) } else { present };
+    let after = state.usage_by_tenant().get(&TenantId(row.id)).copied().unwrap_or_default().plus(copy);
+    let wire::Quota { bytes, objects } = row.quota.unwrap_or_default();
+    if bytes.is_some_and(|most| after.bytes > most) || objects.is_some_and(|most| after.objects > most) {
+        return Err(PortalProblem::LimitReached.because(
+            "the quota has no room for a copy of the bucket: restore in place, or ask an operator",
+        ));
+    }
+    Ok(())
 }
 
 fn invite(

@@ -9,113 +9,109 @@ use proto::wire::command::Action;
 use proto::wire::{self, PortalAct, PortalProblem, PortalRefusal, PortalSetBucket};
 
 use super::PortalResult;
-use crate::MetaState;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::features::portal::acts::run_command;
+use crate::sites::SiteLayer;
 
 /// The portal adds no bucket to a tenant that has this many.
 const BUCKETS_MAX: usize = 1_000;
 
-impl MetaState {
-    pub(super) fn create_own_bucket(
-        &mut self,
-        tx: &mut Tx<'_>,
-        tenant: &str,
-        create: &wire::PortalCreateBucket,
-        profile: &str,
-    ) -> PortalResult<()> {
-        self.check_bucket_count(tenant)?;
-        let action = Action::CreateBucket(wire::CreateBucket {
+pub(super) fn create_own_bucket(
+    state: &mut SiteLayer,
+    tx: &mut Tx<'_>,
+    tenant: &str,
+    create: &wire::PortalCreateBucket,
+    profile: &str,
+) -> PortalResult<()> {
+    check_bucket_count(state, tenant)?;
+    let action = Action::CreateBucket(wire::CreateBucket {
+        tenant: tenant.to_owned(),
+        bucket: create.name.clone(),
+        profile: profile.to_owned(),
+        must_be_new: true,
+        with_lock: create.with_lock,
+        ..Default::default()
+    });
+    run_command(state, tx, action)?;
+    // The bucket exists now, so the rest of the act must not be refused.
+    tx.lacks_room = false;
+    if create.is_versioned {
+        run_command(state, tx, versioning(tenant, &create.name))?;
+    }
+    Ok(())
+}
+
+pub(super) fn check_bucket_count(state: &SiteLayer, tenant: &str) -> Result<(), PortalRefusal> {
+    if state.buckets_of(TenantId(state.tenant(tenant)?.id)).count() < BUCKETS_MAX {
+        return Ok(());
+    }
+    Err(PortalProblem::LimitReached.because(format!("the tenant has {BUCKETS_MAX} buckets: ask an operator")))
+}
+
+pub(super) fn set_own_bucket(
+    state: &mut SiteLayer,
+    tx: &mut Tx<'_>,
+    tenant: &str,
+    set: &PortalSetBucket,
+    act: &PortalAct,
+) -> PortalResult<()> {
+    check(set)?;
+    if let Some(new) = set.new {
+        return create_with_settings(state, tx, tenant, set, new, &act.profile);
+    }
+    let key = t::number_key(state.bucket(tenant, &set.name)?.id);
+    let mut present: wire::BucketSettings = tx.row(t::BUCKET_SETTINGS, &key)?.unwrap_or_default();
+    let website = present.website.take();
+    let mut change = rules(tenant, set, present);
+    if let Some(wire::PortalPublishing { is_allowed, publication }) = &set.publishing {
+        change.allows_public = Some(*is_allowed);
+        if let Some(publication) = publication {
+            change.policy = Some(act.policy.clone().unwrap_or_default());
+            // An error document that a program has set stays.
+            let kept = website.filter(|_| !publication.index.is_empty()).unwrap_or_default();
+            change.website = Some(wire::Website { index: publication.index.clone(), ..kept });
+        }
+    }
+    Ok(run_command(state, tx, Action::SetBucket(change))?)
+}
+
+/// Everything is checked before the bucket is created, since a refusal must change nothing.
+fn create_with_settings(
+    state: &mut SiteLayer,
+    tx: &mut Tx<'_>,
+    tenant: &str,
+    set: &PortalSetBucket,
+    new: wire::PortalNewBucket,
+    profile: &str,
+) -> PortalResult<()> {
+    let period_ms = u64::from(new.lock_days) * DAY_MS;
+    let days_max = state.safeguards().longest_retention_ms / DAY_MS;
+    if u64::from(new.lock_days) > days_max {
+        let sentence =
+            format!("files can be locked for at most {days_max} days: choose fewer, or ask an operator");
+        return Err(PortalProblem::Invalid.because(sentence).into());
+    }
+    let change =
+        wire::SetBucket { encrypts: new.encrypts.then_some(true), ..rules(tenant, set, Default::default()) };
+    let row = wire::BucketRow { tenant: state.tenant(tenant)?.id, ..Default::default() };
+    // The command is larger than the settings that it makes.
+    state.check_settings_bytes(&row, 0, change.encoded_len())?;
+    let wire::PortalNewBucket { is_versioned, with_lock, .. } = new;
+    let create = wire::PortalCreateBucket { name: set.name.clone(), is_versioned, with_lock };
+    create_own_bucket(state, tx, tenant, &create, profile)?;
+    run_command(state, tx, Action::SetBucket(change))?;
+    if period_ms > 0 {
+        let mode = wire::LockMode::Governance.into();
+        let lock = wire::SetBucketLock {
             tenant: tenant.to_owned(),
-            bucket: create.name.clone(),
-            profile: profile.to_owned(),
-            must_be_new: true,
-            with_lock: create.with_lock,
+            bucket: set.name.clone(),
+            default_retention: Some(wire::DefaultRetention { mode, period_ms, is_in_years: false }),
             ..Default::default()
-        });
-        self.handle(tx, action)?;
-        // The bucket exists now, so the rest of the act must not be refused.
-        tx.lacks_room = false;
-        if create.is_versioned {
-            self.handle(tx, versioning(tenant, &create.name))?;
-        }
-        Ok(())
-    }
-
-    pub(super) fn check_bucket_count(&self, tenant: &str) -> Result<(), PortalRefusal> {
-        if self.buckets_of(TenantId(self.tenant(tenant)?.id)).count() < BUCKETS_MAX {
-            return Ok(());
-        }
-        Err(PortalProblem::LimitReached
-            .because(format!("the tenant has {BUCKETS_MAX} buckets: ask an operator")))
-    }
-
-    pub(super) fn set_own_bucket(
-        &mut self,
-        tx: &mut Tx<'_>,
-        tenant: &str,
-        set: &PortalSetBucket,
-        act: &PortalAct,
-    ) -> PortalResult<()> {
-        check(set)?;
-        if let Some(new) = set.new {
-            return self.create_with_settings(tx, tenant, set, new, &act.profile);
-        }
-        let key = t::number_key(self.bucket(tenant, &set.name)?.id);
-        let mut present: wire::BucketSettings = tx.row(t::BUCKET_SETTINGS, &key)?.unwrap_or_default();
-        let website = present.website.take();
-        let mut change = rules(tenant, set, present);
-        if let Some(wire::PortalPublishing { is_allowed, publication }) = &set.publishing {
-            change.allows_public = Some(*is_allowed);
-            if let Some(publication) = publication {
-                change.policy = Some(act.policy.clone().unwrap_or_default());
-                // An error document that a program has set stays.
-                let kept = website.filter(|_| !publication.index.is_empty()).unwrap_or_default();
-                change.website = Some(wire::Website { index: publication.index.clone(), ..kept });
-            }
-        }
-        Ok(self.handle(tx, Action::SetBucket(change)).map(drop)?)
-    }
-
-    /// Everything is checked before the bucket is created, since a refusal must change nothing.
-    fn create_with_settings(
-        &mut self,
-        tx: &mut Tx<'_>,
-        tenant: &str,
-        set: &PortalSetBucket,
-        new: wire::PortalNewBucket,
-        profile: &str,
-    ) -> PortalResult<()> {
-        let period_ms = u64::from(new.lock_days) * DAY_MS;
-        let days_max = self.safeguards().longest_retention_ms / DAY_MS;
-        if u64::from(new.lock_days) > days_max {
-            let sentence =
-                format!("files can be locked for at most {days_max} days: choose fewer, or ask an operator");
-            return Err(PortalProblem::Invalid.because(sentence).into());
-        }
-        let change = wire::SetBucket {
-            encrypts: new.encrypts.then_some(true),
-            ..rules(tenant, set, Default::default())
         };
-        let row = wire::BucketRow { tenant: self.tenant(tenant)?.id, ..Default::default() };
-        // The command is larger than the settings that it makes.
-        self.check_settings_bytes(&row, 0, change.encoded_len())?;
-        let wire::PortalNewBucket { is_versioned, with_lock, .. } = new;
-        let create = wire::PortalCreateBucket { name: set.name.clone(), is_versioned, with_lock };
-        self.create_own_bucket(tx, tenant, &create, profile)?;
-        self.handle(tx, Action::SetBucket(change))?;
-        if period_ms > 0 {
-            let mode = wire::LockMode::Governance.into();
-            let lock = wire::SetBucketLock {
-                tenant: tenant.to_owned(),
-                bucket: set.name.clone(),
-                default_retention: Some(wire::DefaultRetention { mode, period_ms, is_in_years: false }),
-                ..Default::default()
-            };
-            self.handle(tx, Action::SetBucketLock(lock))?;
-        }
-        Ok(())
+        run_command(state, tx, Action::SetBucketLock(lock))?;
     }
+    Ok(())
 }
 
 fn check(set: &PortalSetBucket) -> Result<(), PortalRefusal> {

@@ -9,11 +9,11 @@ use proto::text::quoted;
 use proto::wire::{self, PortalEvent, PortalMember, PortalProblem, PortalRoster};
 
 use super::{roster, rows};
-use crate::MetaState;
 use crate::db::parse::shortened;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, for_each_row};
 use crate::guards::audit::Act;
+use crate::sites::SiteLayer;
 
 const KEPT_MS: u64 = 400 * DAY_MS;
 const EVENTS_MAX: u64 = 10_000;
@@ -52,70 +52,66 @@ impl Entry {
     }
 }
 
-impl MetaState {
-    /// Records the act of a member, or else of the command's sender, and stores the roster.
-    pub(super) fn record_in_portal(
-        &mut self,
-        tx: &mut Tx<'_>,
-        roster: &mut PortalRoster,
-        member: Option<&PortalMember>,
-        Entry { act, target, detail, problem }: Entry,
-    ) -> Result<(), StorageError> {
-        // The person stands first, because the end of a long refusal is cut.
-        let person = member.map(|member| format!("{member} in ")).unwrap_or_default();
-        let mut text = format!("{person}{}: {act}", quoted(&roster.tenant));
-        if !target.is_empty() {
-            text = format!("{text} {}", quoted(&target));
-        }
-        if !detail.is_empty() {
-            text = format!("{text}, {detail}");
-        }
-        let record = match problem {
-            Some(problem) => Act::new("portal", text).refused(problem.code()),
-            None => Act::new("portal", text),
-        };
-        // A sign-in and a sign-out name no tenant, and have a record for each tenant of the person.
-        tx.payer = self.payer_named(&roster.tenant);
-        self.record(tx, tx.caller.clone(), record)?;
-        let sender = tx.caller.clone().filter(|_| member.is_none());
-        let event = PortalEvent {
-            person: member.map(|member| member.name.clone()).unwrap_or_default(),
-            actor: sender.map(|it| wire::Actor { identity: it.identity, ..Default::default() }),
-            act: act.to_owned(),
-            target,
-            detail: shortened(&detail, TEXT_BYTES_MAX),
-            problem: problem.map(Into::into),
-            ..Default::default()
-        };
-        append(tx, roster, event)
+/// Records the act of a member, or else of the command's sender, and stores the roster.
+pub(super) fn record_in_portal(
+    state: &mut SiteLayer,
+    tx: &mut Tx<'_>,
+    roster: &mut PortalRoster,
+    member: Option<&PortalMember>,
+    Entry { act, target, detail, problem }: Entry,
+) -> Result<(), StorageError> {
+    // The person stands first, because the end of a long refusal is cut.
+    let person = member.map(|member| format!("{member} in ")).unwrap_or_default();
+    let mut text = format!("{person}{}: {act}", quoted(&roster.tenant));
+    if !target.is_empty() {
+        text = format!("{text} {}", quoted(&target));
     }
+    if !detail.is_empty() {
+        text = format!("{text}, {detail}");
+    }
+    let record = match problem {
+        Some(problem) => Act::new("portal", text).refused(problem.code()),
+        None => Act::new("portal", text),
+    };
+    // A sign-in and a sign-out name no tenant, and have a record for each tenant of the person.
+    tx.payer = state.payer_named(&roster.tenant);
+    state.record(tx, tx.caller.clone(), record)?;
+    let sender = tx.caller.clone().filter(|_| member.is_none());
+    let event = PortalEvent {
+        person: member.map(|member| member.name.clone()).unwrap_or_default(),
+        actor: sender.map(|it| wire::Actor { identity: it.identity, ..Default::default() }),
+        act: act.to_owned(),
+        target,
+        detail: shortened(&detail, TEXT_BYTES_MAX),
+        problem: problem.map(Into::into),
+        ..Default::default()
+    };
+    append(tx, roster, event)
+}
 
-    /// Adds a change that was made outside the portal to the history of its tenant.
-    pub(crate) fn show_in_portal(
-        &self,
-        tx: &mut Tx<'_>,
-        tenant: &str,
-        event: &wire::Event,
-    ) -> Result<(), StorageError> {
-        if self.level() < Level::PORTAL || !tx.person.is_empty() {
+/// Adds a change that was made outside the portal to the history of its tenant.
+pub(super) fn show_in_portal(
+    state: &SiteLayer,
+    tx: &mut Tx<'_>,
+    tenant: &str,
+    event: &wire::Event,
+) -> Result<(), StorageError> {
+    if state.level() < Level::PORTAL {
+        return Ok(());
+    }
+    let Some(mut roster) = roster::read(state, &tx.view(), tenant, tx.now)? else { return Ok(()) };
+    let wire::Event { actor, mut act, mut detail, .. } = event.clone();
+    if act != "freeze" && !tx.caller.as_ref().is_some_and(wire::Holder::is_operator) {
+        if roster.outside_events > OUTSIDE_EVENTS_PER_DAY {
             return Ok(());
         }
-        let Some(mut roster) = self.roster(&tx.view(), tenant, tx.now)? else { return Ok(()) };
-        let wire::Event { actor, mut act, mut detail, .. } = event.clone();
-        if act != "freeze" && !tx.caller.as_ref().is_some_and(wire::Holder::is_operator) {
-            if roster.outside_events > OUTSIDE_EVENTS_PER_DAY {
-                return Ok(());
-            }
-            if roster.outside_events == OUTSIDE_EVENTS_PER_DAY {
-                (act, detail) = (
-                    "omit-events".into(),
-                    "only the audit log has today's further changes by programs".into(),
-                );
-            }
-            roster.outside_events += 1;
+        if roster.outside_events == OUTSIDE_EVENTS_PER_DAY {
+            (act, detail) =
+                ("omit-events".into(), "only the audit log has today's further changes by programs".into());
         }
-        append(tx, &mut roster, PortalEvent { actor, act, detail, ..Default::default() })
+        roster.outside_events += 1;
     }
+    append(tx, &mut roster, PortalEvent { actor, act, detail, ..Default::default() })
 }
 
 fn append(tx: &mut Tx<'_>, roster: &mut PortalRoster, event: PortalEvent) -> Result<(), StorageError> {

@@ -7,10 +7,11 @@ use proto::wire::{self, ObjectRow, PortalFile, PortalProblem, TenantRow};
 use proto::{BucketId, ObjectKey, TenantId};
 
 use super::PortalResult;
-use crate::MetaState;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, row};
-use crate::features::undelete::{History, find_deleted_since};
+use crate::features::portal::acts::check_no_restore;
+use crate::features::undelete::{self, History, find_deleted_since};
+use crate::sites::SiteLayer;
 use crate::tenants::quota::Usage;
 use crate::versions::ObjectEntry;
 use crate::versions::past::departure_ms;
@@ -29,130 +30,126 @@ fn folded(text: &str) -> String {
     plain.replace('’', "'").replace('\\', "/").replace('œ', "oe").replace('æ', "ae")
 }
 
-impl MetaState {
-    pub(super) fn find_files(
-        &self,
-        kv: &dyn KvRead,
-        tenant: &TenantRow,
-        find: &wire::PortalFindFiles,
-    ) -> PortalResult<wire::PortalFiles> {
-        let mut position = find.after.clone().unwrap_or_default();
-        if find.words.len().max(position.key.len()) > KEY_BYTES_MAX {
-            return Err(PortalProblem::Invalid.because("the name is longer than any file's").into());
+pub(super) fn find_files(
+    state: &SiteLayer,
+    kv: &dyn KvRead,
+    tenant: &TenantRow,
+    find: &wire::PortalFindFiles,
+) -> PortalResult<wire::PortalFiles> {
+    let mut position = find.after.clone().unwrap_or_default();
+    if find.words.len().max(position.key.len()) > KEY_BYTES_MAX {
+        return Err(PortalProblem::Invalid.because("the name is longer than any file's").into());
+    }
+    let words = folded(&find.words);
+    let first = position.bucket.clone();
+    let mut page = wire::PortalFiles::default();
+    let mut read = 0;
+    for bucket in state.buckets_of(TenantId(tenant.id)).filter(|bucket| bucket.name >= first) {
+        if bucket.name != position.bucket {
+            position = PortalFile { bucket: bucket.name.clone(), ..Default::default() };
         }
-        let words = folded(&find.words);
-        let first = position.bucket.clone();
-        let mut page = wire::PortalFiles::default();
-        let mut read = 0;
-        for bucket in self.buckets_of(TenantId(tenant.id)).filter(|bucket| bucket.name >= first) {
-            if bucket.name != position.bucket {
-                position = PortalFile { bucket: bucket.name.clone(), ..Default::default() };
+        let histories = History::of(state, &tenant.name, &bucket.name, tenant.created_ms);
+        loop {
+            read += 1;
+            if read > KEYS_READ || page.files.len() >= FILES_PAGE {
+                return Ok(wire::PortalFiles { next: Some(position), ..page });
             }
-            let histories = History::of(self, &tenant.name, &bucket.name, tenant.created_ms);
-            loop {
-                read += 1;
-                if read > KEYS_READ || page.files.len() >= FILES_PAGE {
-                    return Ok(wire::PortalFiles { next: Some(position), ..page });
-                }
-                let next = histories.iter().map(|history| history.next_key(kv, b"", &position.key));
-                let Some(key) = next.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().min() else {
-                    break;
-                };
-                position.key = key;
-                let path = folded(&format!("{}/{}", bucket.name, String::from_utf8_lossy(&position.key)));
-                if words.split_whitespace().all(|word| path.contains(word)) {
-                    page.files.extend(describe(kv, &histories, BucketId(bucket.id), &position)?);
-                }
+            let next = histories.iter().map(|history| history.next_key(kv, b"", &position.key));
+            let Some(key) = next.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().min() else {
+                break;
+            };
+            position.key = key;
+            let path = folded(&format!("{}/{}", bucket.name, String::from_utf8_lossy(&position.key)));
+            if words.split_whitespace().all(|word| path.contains(word)) {
+                page.files.extend(describe(kv, &histories, BucketId(bucket.id), &position)?);
             }
         }
-        Ok(page)
     }
+    Ok(page)
+}
 
-    pub(super) fn file_versions(
-        &self,
-        kv: &dyn KvRead,
-        tenant: &TenantRow,
-        list: &wire::PortalListVersions,
-    ) -> PortalResult<wire::PortalVersions> {
-        let key = ObjectKey::parse(list.key.clone())?;
-        let bucket = BucketId(self.bucket(&tenant.name, &list.bucket)?.id);
-        let before = if list.before == 0 { u64::MAX } else { list.before };
-        let current = current(kv, bucket, key.as_bytes())?.filter(|row| row.version < before);
-        let current_version = current.as_ref().map(|row| row.version);
-        let histories = History::of(self, &tenant.name, &list.bucket, tenant.created_ms);
-        let mut rows = earlier(kv, &histories, key.as_bytes(), before, VERSIONS_PAGE + 1)?;
-        rows.extend(current);
-        rows.sort_by_key(|row| std::cmp::Reverse(row.version));
-        let next = rows.get(VERSIONS_PAGE).map_or(0, |first_of_next| first_of_next.version + 1);
-        let versions =
-            rows.iter().take(VERSIONS_PAGE).filter(|row| !row.is_marker).map(|row| wire::PortalVersion {
-                version: row.version,
-                size: proto::keys::plain_size(row.size, row.s3.as_ref()),
-                modified_ms: row.modified_ms,
-                is_current: Some(row.version) == current_version,
-                deleted_ms: row.deleted_ms,
-            });
-        Ok(wire::PortalVersions { versions: versions.collect(), next })
-    }
+pub(super) fn file_versions(
+    state: &SiteLayer,
+    kv: &dyn KvRead,
+    tenant: &TenantRow,
+    list: &wire::PortalListVersions,
+) -> PortalResult<wire::PortalVersions> {
+    let key = ObjectKey::parse(list.key.clone())?;
+    let bucket = BucketId(state.bucket(&tenant.name, &list.bucket)?.id);
+    let before = if list.before == 0 { u64::MAX } else { list.before };
+    let current = current(kv, bucket, key.as_bytes())?.filter(|row| row.version < before);
+    let current_version = current.as_ref().map(|row| row.version);
+    let histories = History::of(state, &tenant.name, &list.bucket, tenant.created_ms);
+    let mut rows = earlier(kv, &histories, key.as_bytes(), before, VERSIONS_PAGE + 1)?;
+    rows.extend(current);
+    rows.sort_by_key(|row| std::cmp::Reverse(row.version));
+    let next = rows.get(VERSIONS_PAGE).map_or(0, |first_of_next| first_of_next.version + 1);
+    let versions =
+        rows.iter().take(VERSIONS_PAGE).filter(|row| !row.is_marker).map(|row| wire::PortalVersion {
+            version: row.version,
+            size: proto::keys::plain_size(row.size, row.s3.as_ref()),
+            modified_ms: row.modified_ms,
+            is_current: Some(row.version) == current_version,
+            deleted_ms: row.deleted_ms,
+        });
+    Ok(wire::PortalVersions { versions: versions.collect(), next })
+}
 
-    /// The versions that the undelete would restore now.
-    pub(super) fn plan_undelete(
-        &self,
-        kv: &dyn KvRead,
-        tenant: &TenantRow,
-        undelete: &wire::PortalUndelete,
-    ) -> PortalResult<wire::FindDeletedReply> {
-        let wire::PortalUndelete { bucket, path, version, as_of_ms, after_key } = undelete.clone();
-        let id = BucketId(self.bucket(&tenant.name, &bucket)?.id);
-        if version == 0 {
-            let name = tenant.name.clone();
-            let find =
-                wire::FindDeleted { tenant: name, bucket, prefix: path, is_key: false, as_of_ms, after_key };
-            return Ok(find_deleted_since(self, kv, &find, tenant.created_ms)?);
-        }
-        ObjectKey::parse(path.clone())?;
-        let histories = History::of(self, &tenant.name, &bucket, tenant.created_ms);
-        let rows = earlier(kv, &histories, &path, version.saturating_add(1), 1)?;
-        let found = rows.into_iter().find(|row| row.version == version && !row.is_marker);
-        let ObjectRow { size, modified_ms, .. } =
-            found.ok_or_else(|| PortalProblem::NotFound.because("the file has no such earlier version"))?;
-        let replaces = current(kv, id, &path)?.map_or(0, |row| row.version);
-        let versions = vec![wire::Restorable { key: path, version, size, modified_ms, replaces }];
-        Ok(wire::FindDeletedReply { versions, ..Default::default() })
+/// The versions that the undelete would restore now.
+pub(super) fn plan_undelete(
+    state: &SiteLayer,
+    kv: &dyn KvRead,
+    tenant: &TenantRow,
+    undelete: &wire::PortalUndelete,
+) -> PortalResult<wire::FindDeletedReply> {
+    let wire::PortalUndelete { bucket, path, version, as_of_ms, after_key } = undelete.clone();
+    let id = BucketId(state.bucket(&tenant.name, &bucket)?.id);
+    if version == 0 {
+        let name = tenant.name.clone();
+        let find =
+            wire::FindDeleted { tenant: name, bucket, prefix: path, is_key: false, as_of_ms, after_key };
+        return Ok(find_deleted_since(state, kv, &find, tenant.created_ms)?);
     }
+    ObjectKey::parse(path.clone())?;
+    let histories = History::of(state, &tenant.name, &bucket, tenant.created_ms);
+    let rows = earlier(kv, &histories, &path, version.saturating_add(1), 1)?;
+    let found = rows.into_iter().find(|row| row.version == version && !row.is_marker);
+    let ObjectRow { size, modified_ms, .. } =
+        found.ok_or_else(|| PortalProblem::NotFound.because("the file has no such earlier version"))?;
+    let replaces = current(kv, id, &path)?.map_or(0, |row| row.version);
+    let versions = vec![wire::Restorable { key: path, version, size, modified_ms, replaces }];
+    Ok(wire::FindDeletedReply { versions, ..Default::default() })
+}
 
-    /// Unlike an operator's undelete, this one stops at a freeze and at a quota, and its losses count.
-    pub(super) fn undelete_for_member(
-        &mut self,
-        tx: &mut Tx<'_>,
-        tenant: &str,
-        bucket: &str,
-        versions: &[wire::Restorable],
-    ) -> PortalResult<()> {
-        self.check_writable(tenant, false)?;
-        self.check_no_restore(tenant)?;
-        let id = BucketId(self.bucket(tenant, bucket)?.id);
-        let comes =
-            versions.iter().fold(Usage::default(), |sum, version| sum.plus(Usage::object(version.size)));
-        self.check_quota(id, comes, || {
-            versions.iter().try_fold(Usage::default(), |sum, version| {
-                let latest = ObjectEntry::read(tx, id, &version.key)?.row;
-                Ok(sum.plus(self.replaced(&tx.view(), id, &version.key, latest.as_ref())?))
-            })
-        })?;
-        let undelete = wire::Undelete {
-            tenant: tenant.to_owned(),
-            bucket: bucket.to_owned(),
-            versions: versions.to_vec(),
-            ..Default::default()
-        };
-        if self.undelete_since(tx, &undelete, self.tenant(tenant)?.created_ms)? == 0 {
-            return Err(PortalProblem::NotFound
-                .because("the files have changed meanwhile: look again")
-                .into());
-        }
-        Ok(self.count_own_undelete(tx, tenant)?)
+/// Unlike an operator's undelete, this one stops at a freeze and at a quota, and its losses count.
+pub(super) fn undelete_for_member(
+    state: &mut SiteLayer,
+    tx: &mut Tx<'_>,
+    tenant: &str,
+    bucket: &str,
+    versions: &[wire::Restorable],
+) -> PortalResult<()> {
+    state.check_writable(tenant, false)?;
+    check_no_restore(state, tenant)?;
+    let id = BucketId(state.bucket(tenant, bucket)?.id);
+    let comes = versions.iter().fold(Usage::default(), |sum, version| sum.plus(Usage::object(version.size)));
+    state.check_quota(id, comes, || {
+        versions.iter().try_fold(Usage::default(), |sum, version| {
+            let latest = ObjectEntry::read(tx, id, &version.key)?.row;
+            Ok(sum.plus(state.replaced(&tx.view(), id, &version.key, latest.as_ref())?))
+        })
+    })?;
+    let undelete = wire::Undelete {
+        tenant: tenant.to_owned(),
+        bucket: bucket.to_owned(),
+        versions: versions.to_vec(),
+        ..Default::default()
+    };
+    let created_ms = state.tenant(tenant)?.created_ms;
+    if undelete::undelete_since(state, tx, &undelete, created_ms)? == 0 {
+        return Err(PortalProblem::NotFound.because("the files have changed meanwhile: look again").into());
     }
+    Ok(state.count_own_undelete(tx, tenant)?)
 }
 
 fn current(kv: &dyn KvRead, bucket: BucketId, key: &[u8]) -> Result<Option<ObjectRow>, StorageError> {

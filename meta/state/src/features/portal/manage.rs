@@ -11,46 +11,51 @@ use proto::wire::{self, ManagePortalReply, PortalMember, PortalRoster};
 
 use super::events::{self, Entry};
 use super::{roster, rows};
-use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::tx::Tx;
+use crate::features::portal::acts::run_command;
+use crate::features::portal::events::record_in_portal;
+use crate::features::portal::roster::up_to_date;
+use crate::sites::SiteLayer;
 
 /// Rosters on one page. A full one has about 300 kB.
 const PAGE: usize = 4;
 
-impl MetaState {
-    pub(crate) fn manage_portal(&mut self, tx: &mut Tx<'_>, manage: wire::ManagePortal) -> Result<Outcome> {
-        let order = manage.order.ok_or_else(|| invalid("the request has no order"))?;
-        let is_revocation = matches!(order, Order::RevokeSinceMs(_));
-        let tenants = if is_revocation && manage.tenant.is_empty() {
-            self.tenants.keys().cloned().collect()
-        } else {
-            vec![self.tenant(&manage.tenant)?.name.clone()]
+pub(crate) fn manage_portal(
+    state: &mut SiteLayer,
+    tx: &mut Tx<'_>,
+    manage: wire::ManagePortal,
+) -> Result<Outcome> {
+    let order = manage.order.ok_or_else(|| invalid("the request has no order"))?;
+    let is_revocation = matches!(order, Order::RevokeSinceMs(_));
+    let tenants = if is_revocation && manage.tenant.is_empty() {
+        state.tenant_rows().keys().cloned().collect()
+    } else {
+        vec![state.tenant(&manage.tenant)?.name.clone()]
+    };
+    let mut removed = ManagePortalReply::default();
+    for tenant in tenants {
+        let mut roster = match roster::read(state, &tx.view(), &tenant, tx.now)? {
+            Some(roster) => roster,
+            None if is_revocation => continue,
+            None => PortalRoster { tenant, ..Default::default() },
         };
-        let mut removed = ManagePortalReply::default();
-        for tenant in tenants {
-            let mut roster = match self.roster(&tx.view(), &tenant, tx.now)? {
-                Some(roster) => roster,
-                None if is_revocation => continue,
-                None => PortalRoster { tenant, ..Default::default() },
-            };
-            let before = roster.clone();
-            let entry = change_roster(tx, &mut roster, order.clone())?;
-            self.record_in_portal(tx, &mut roster, None, entry)?;
-            let fewer =
-                |before: usize, after| u32::try_from(before.saturating_sub(after)).unwrap_or_default();
-            removed.members += fewer(before.members.len(), roster.members.len());
-            removed.invitations += fewer(before.invitations.len(), roster.invitations.len());
-            for key in before.keys.into_iter().filter(|key| !roster.keys.contains(key)) {
-                self.handle(
-                    tx,
-                    Action::DeleteAccessKey(wire::DeleteAccessKey { id: key.id, ..Default::default() }),
-                )?;
-                removed.keys += 1;
-            }
+        let before = roster.clone();
+        let entry = change_roster(tx, &mut roster, order.clone())?;
+        record_in_portal(state, tx, &mut roster, None, entry)?;
+        let fewer = |before: usize, after| u32::try_from(before.saturating_sub(after)).unwrap_or_default();
+        removed.members += fewer(before.members.len(), roster.members.len());
+        removed.invitations += fewer(before.invitations.len(), roster.invitations.len());
+        for key in before.keys.into_iter().filter(|key| !roster.keys.contains(key)) {
+            run_command(
+                state,
+                tx,
+                Action::DeleteAccessKey(wire::DeleteAccessKey { id: key.id, ..Default::default() }),
+            )?;
+            removed.keys += 1;
         }
-        Ok(Outcome::ManagePortal(removed))
     }
+    Ok(Outcome::ManagePortal(removed))
 }
 
 fn change_roster(tx: &Tx<'_>, roster: &mut PortalRoster, order: Order) -> Result<Entry> {
@@ -107,17 +112,19 @@ fn add_developer(roster: &mut PortalRoster, member: PortalMember) -> Result<Entr
 ///
 /// `NoSuchTenant`; those of the store.
 pub fn list_rosters(
-    state: &MetaState,
+    state: &SiteLayer,
     kv: &dyn KvRead,
     list: &wire::ListRosters,
 ) -> Result<wire::ListRostersReply> {
     let now = state.cluster_time();
     let mut rosters = if list.tenant.is_empty() {
         let page = rows::first(kv, &rows::rosters().after(&rows::roster(&list.after)), PAGE)?;
-        page.into_iter().map(|roster| state.up_to_date(roster, now)).collect()
+        page.into_iter().map(|roster| up_to_date(state, roster, now)).collect()
     } else {
         state.tenant(&list.tenant)?;
-        Vec::from_iter(state.roster(kv, &list.tenant, now)?.filter(|roster| roster.tenant > list.after))
+        Vec::from_iter(
+            roster::read(state, kv, &list.tenant, now)?.filter(|roster| roster.tenant > list.after),
+        )
     };
     for roster in &mut rosters {
         roster.removals = events::removals(kv, &roster.tenant)?;

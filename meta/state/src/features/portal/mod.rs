@@ -33,9 +33,29 @@ use proto::wire::PortalRefusal;
 use proto::{Failure, InvalidInput};
 
 use crate::db::error::Error;
+use crate::db::tx::{Notice, Tx};
+use crate::features::portal::events::show_in_portal;
+use crate::features::portal::roster::forget_roster;
+use crate::sites::SiteLayer;
 
 pub use manage::list_rosters;
 pub use views::read_portal;
+
+pub(crate) use acts::portal_act;
+pub(crate) use manage::manage_portal;
+pub(crate) use usage::sample_tenants;
+pub use views::bucket_of_each_profile;
+
+/// A step of `apply`: takes the notices that the lower layers have left during the command.
+pub(crate) fn take_notices(state: &SiteLayer, tx: &mut Tx<'_>) -> Result<(), StorageError> {
+    for notice in std::mem::take(&mut tx.notices) {
+        match notice {
+            Notice::Changed { tenant, event } => show_in_portal(state, tx, &tenant, &event)?,
+            Notice::MembersEnd { tenant } => forget_roster(state, tx, &tenant)?,
+        }
+    }
+    Ok(())
+}
 
 /// Why a member's request has no result.
 #[derive(Debug)]

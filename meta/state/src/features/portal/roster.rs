@@ -7,52 +7,50 @@ use proto::wire::{PortalInvitation, PortalProblem, PortalRefusal, PortalRole, Po
 use proto::{Level, Timestamp};
 
 use super::rows;
-use crate::MetaState;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, row};
+use crate::sites::SiteLayer;
 
 /// Members and open invitations of one tenant.
 const PEOPLE_MAX: usize = 100;
 
-impl MetaState {
-    /// The roster of a tenant that uses the portal.
-    pub(super) fn roster(
-        &self,
-        kv: &dyn KvRead,
-        tenant: &str,
-        now: Timestamp,
-    ) -> Result<Option<PortalRoster>, StorageError> {
-        Ok(row(kv, t::PORTAL, &rows::roster(tenant))?.map(|roster| self.up_to_date(roster, now)))
-    }
+/// The roster of a tenant that uses the portal.
+pub(super) fn read(
+    state: &SiteLayer,
+    kv: &dyn KvRead,
+    tenant: &str,
+    now: Timestamp,
+) -> Result<Option<PortalRoster>, StorageError> {
+    Ok(row(kv, t::PORTAL, &rows::roster(tenant))?.map(|roster| up_to_date(state, roster, now)))
+}
 
-    /// Leaves out expired invitations, removed access keys, and the counts of an earlier day.
-    pub(super) fn up_to_date(&self, mut roster: PortalRoster, now: Timestamp) -> PortalRoster {
-        roster.invitations.retain(|invitation| now.as_millis() < invitation.expires_ms);
-        roster.keys.retain(|origin| {
-            let key = self.access_keys.get(&origin.id);
-            key.is_some_and(|key| key.tenant == roster.tenant && key.created_ms == origin.created_ms)
-        });
-        let day = now.as_millis() / DAY_MS;
-        if roster.day != day {
-            (roster.day, roster.invited, roster.outside_events) = (day, 0, 0);
-            roster.members.iter_mut().for_each(|member| (member.sign_ins, member.acts) = (0, 0));
-        }
-        roster
+/// Leaves out expired invitations, removed access keys, and the counts of an earlier day.
+pub(super) fn up_to_date(state: &SiteLayer, mut roster: PortalRoster, now: Timestamp) -> PortalRoster {
+    roster.invitations.retain(|invitation| now.as_millis() < invitation.expires_ms);
+    roster.keys.retain(|origin| {
+        let key = state.access_key_rows().get(&origin.id);
+        key.is_some_and(|key| key.tenant == roster.tenant && key.created_ms == origin.created_ms)
+    });
+    let day = now.as_millis() / DAY_MS;
+    if roster.day != day {
+        (roster.day, roster.invited, roster.outside_events) = (day, 0, 0);
+        roster.members.iter_mut().for_each(|member| (member.sign_ins, member.acts) = (0, 0));
     }
+    roster
+}
 
-    /// Removes the people, the history and the usage of a tenant, so that a later tenant of this name inherits nothing.
-    pub(crate) fn forget_roster(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<(), StorageError> {
-        if self.level() < Level::PORTAL || tx.get(t::PORTAL, &rows::roster(tenant))?.is_none() {
-            return Ok(());
-        }
-        tx.delete(t::PORTAL, rows::roster(tenant));
-        for range in [rows::events(tenant), rows::samples(tenant)] {
-            for (key, _) in tx.scan(t::PORTAL, &range, usize::MAX)? {
-                tx.delete(t::PORTAL, key);
-            }
-        }
-        Ok(())
+/// Removes the people, the history and the usage of a tenant, so that a later tenant of this name inherits nothing.
+pub(super) fn forget_roster(state: &SiteLayer, tx: &mut Tx<'_>, tenant: &str) -> Result<(), StorageError> {
+    if state.level() < Level::PORTAL || tx.get(t::PORTAL, &rows::roster(tenant))?.is_none() {
+        return Ok(());
     }
+    tx.delete(t::PORTAL, rows::roster(tenant));
+    for range in [rows::events(tenant), rows::samples(tenant)] {
+        for (key, _) in tx.scan(t::PORTAL, &range, usize::MAX)? {
+            tx.delete(t::PORTAL, key);
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn put(tx: &mut Tx<'_>, roster: &PortalRoster) {

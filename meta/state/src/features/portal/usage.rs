@@ -9,49 +9,47 @@ use proto::wire::{self, PortalUsageDay};
 use proto::{Level, Timestamp};
 
 use super::rows;
-use crate::MetaState;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::sites::SiteLayer;
 
 const DAYS_MAX: u64 = 400;
 
-impl MetaState {
-    /// `before_ms` is the cluster time before the command.
-    pub(crate) fn sample_tenants(&self, tx: &mut Tx<'_>, before_ms: u64) -> Result<(), StorageError> {
-        let day = before_ms / DAY_MS;
-        if day == tx.now.as_millis() / DAY_MS || self.level() < Level::PORTAL {
-            return Ok(());
+/// `before_ms` is the cluster time before the command.
+pub(crate) fn sample_tenants(state: &SiteLayer, tx: &mut Tx<'_>, before_ms: u64) -> Result<(), StorageError> {
+    let day = before_ms / DAY_MS;
+    if day == tx.now.as_millis() / DAY_MS || state.level() < Level::PORTAL {
+        return Ok(());
+    }
+    for tenant in state.tenant_rows().values() {
+        if tx.get(t::PORTAL, &rows::roster(&tenant.name))?.is_some() {
+            let is_old = |old: PortalUsageDay| old.day + DAYS_MAX < day;
+            rows::drop_old(tx, &rows::samples(&tenant.name), Order::Ascending, is_old)?;
+            tx.put(t::PORTAL, rows::sample(&tenant.name, day), &present_usage(state, tenant, day));
         }
-        for tenant in self.tenants.values() {
-            if tx.get(t::PORTAL, &rows::roster(&tenant.name))?.is_some() {
-                let is_old = |old: PortalUsageDay| old.day + DAYS_MAX < day;
-                rows::drop_old(tx, &rows::samples(&tenant.name), Order::Ascending, is_old)?;
-                tx.put(t::PORTAL, rows::sample(&tenant.name, day), &self.present_usage(tenant, day));
-            }
-        }
-        Ok(())
     }
+    Ok(())
+}
 
-    pub(super) fn usage_by_day(
-        &self,
-        kv: &dyn KvRead,
-        tenant: &wire::TenantRow,
-        now: Timestamp,
-    ) -> Result<wire::PortalUsage, StorageError> {
-        let (open_day, today) = (self.totals.cluster_time_ms / DAY_MS, now.as_millis() / DAY_MS);
-        let mut samples: Vec<PortalUsageDay> = rows::first(kv, &rows::samples(&tenant.name), usize::MAX)?;
-        // Cluster time may have been set back.
-        samples.retain(|sample| sample.day < open_day);
-        samples.push(self.present_usage(tenant, open_day));
-        let at = |day| {
-            samples.iter().rfind(|sample| sample.day <= day).map(|sample| PortalUsageDay { day, ..*sample })
-        };
-        Ok(wire::PortalUsage { days: (today.saturating_sub(DAYS_MAX - 1)..=today).filter_map(at).collect() })
-    }
+pub(super) fn usage_by_day(
+    state: &SiteLayer,
+    kv: &dyn KvRead,
+    tenant: &wire::TenantRow,
+    now: Timestamp,
+) -> Result<wire::PortalUsage, StorageError> {
+    let (open_day, today) = (state.totals.cluster_time_ms / DAY_MS, now.as_millis() / DAY_MS);
+    let mut samples: Vec<PortalUsageDay> = rows::first(kv, &rows::samples(&tenant.name), usize::MAX)?;
+    // Cluster time may have been set back.
+    samples.retain(|sample| sample.day < open_day);
+    samples.push(present_usage(state, tenant, open_day));
+    let at = |day| {
+        samples.iter().rfind(|sample| sample.day <= day).map(|sample| PortalUsageDay { day, ..*sample })
+    };
+    Ok(wire::PortalUsage { days: (today.saturating_sub(DAYS_MAX - 1)..=today).filter_map(at).collect() })
+}
 
-    fn present_usage(&self, tenant: &wire::TenantRow, day: u64) -> PortalUsageDay {
-        let wire::Tenant { objects, bytes, older_versions, older_bytes, upload_bytes, quota, .. } =
-            self.describe_tenant(tenant);
-        PortalUsageDay { day, objects, bytes, older_versions, older_bytes, upload_bytes, quota }
-    }
+fn present_usage(state: &SiteLayer, tenant: &wire::TenantRow, day: u64) -> PortalUsageDay {
+    let wire::Tenant { objects, bytes, older_versions, older_bytes, upload_bytes, quota, .. } =
+        state.describe_tenant(tenant);
+    PortalUsageDay { day, objects, bytes, older_versions, older_bytes, upload_bytes, quota }
 }

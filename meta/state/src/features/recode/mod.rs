@@ -1,11 +1,11 @@
 //! Recoding: stored extents change their erasure code, and the rows of versions stay as they are.
 //!
 //! Operators sign an order, which begins a task. Two storage nodes sign that new extents have the bytes of old ones, and `swap`
-//! adds the new extents with a *forwarding row* for each old one. From then on, [`forwarding`] leads each lookup to the new extents.
-//! The old ones stay and are repaired until no backup needs them, and `release` then moves them to the garbage. `successor` checks
-//! the forwarding rows of a snapshot.
+//! adds the new extents with a *forwarding row* for each old one. From then on, [`forwarding`](crate::map::forwarding) leads each
+//! lookup to the new extents. The old ones stay and are repaired until no backup needs them, and `release` then moves them to the
+//! garbage.
 //!
-//! This file has the task, and the rule that says which extents it covers. The leader finds the work: see [`meta::recoder`].
+//! This file has the task, and the rule that says which extents it covers. The leader finds the work, in `meta/src/leader/recode`.
 
 mod release;
 pub(crate) mod swap;
@@ -15,11 +15,15 @@ use proto::{BucketId, ErrorCode, ProfileId, wire};
 use wire::change_request::Change;
 use wire::{TaskKind, TaskState};
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::parse::next_id;
 use crate::db::tx::Tx;
 use crate::map::tasks::describe;
+use crate::sites::SiteLayer;
+
+pub use release::{is_sound, obstacle_to_release};
+pub(crate) use release::{record_kept_backups, release_extents};
+pub(crate) use swap::{signed_swaps, swap_extents};
 
 /// Recodings that run or are paused at once. Other tasks need room, too.
 const ACTIVE_MAX: usize = 64;
@@ -59,180 +63,179 @@ pub fn is_weaker(new: &Profile, old: &Profile) -> bool {
     new.losses_max() < old.losses_max() || new.failure_domain() < old.failure_domain()
 }
 
-impl MetaState {
-    /// Checks an order, apart from its approval of a weaker code. Returns it with the profile that the data has now.
-    ///
-    /// # Errors
-    ///
-    /// When a name does not exist, or another recoding is in the way.
-    pub fn check_recode(&self, order: &wire::Recode) -> Result<(Conversion, &Profile)> {
-        self.check_level_of(&Change::Recode(order.clone()))?;
-        let to = self.profile_for_bucket(&order.to)?;
-        let (source, from) = match (order.from.as_str(), order.bucket.as_str()) {
-            ("", bucket) => {
-                self.check_serving()?;
-                let bucket = self.bucket(&order.tenant, bucket)?;
-                let former = Some(ProfileId(bucket.former_profile))
-                    .filter(|former| bucket.profile == to.0 && self.map.profiles().contains_key(former));
-                (Source::Bucket(BucketId(bucket.id)), former.unwrap_or(ProfileId(bucket.profile)))
-            }
-            (from, "") if self.map.profile_named(from).is_none() => {
-                let sentence = format!("there is no profile {from:?}: see `clusterctl profile ls`");
-                return Err(refuse(ErrorCode::NoSuchProfile, sentence));
-            }
-            (from, "") => self.profile_for_bucket(from).map(|from| (Source::Profile(from), from))?,
-            _ => return Err(invalid("a recoding is of a profile or of a bucket: name one of them")),
+/// Checks an order, apart from its approval of a weaker code. Returns it with the profile that the data has now.
+///
+/// # Errors
+///
+/// When a name does not exist, or another recoding is in the way.
+pub fn check_recode<'a>(state: &'a SiteLayer, order: &wire::Recode) -> Result<(Conversion, &'a Profile)> {
+    state.check_level_of(&Change::Recode(order.clone()))?;
+    let to = state.profile_for_bucket(&order.to)?;
+    let (source, from) = match (order.from.as_str(), order.bucket.as_str()) {
+        ("", bucket) => {
+            state.check_serving()?;
+            let bucket = state.bucket(&order.tenant, bucket)?;
+            let former = Some(ProfileId(bucket.former_profile))
+                .filter(|former| bucket.profile == to.0 && state.map().profiles().contains_key(former));
+            (Source::Bucket(BucketId(bucket.id)), former.unwrap_or(ProfileId(bucket.profile)))
+        }
+        (from, "") if state.map().profile_named(from).is_none() => {
+            let sentence = format!("there is no profile {from:?}: see `clusterctl profile ls`");
+            return Err(refuse(ErrorCode::NoSuchProfile, sentence));
+        }
+        (from, "") => state.profile_for_bucket(from).map(|from| (Source::Profile(from), from))?,
+        _ => return Err(invalid("a recoding is of a profile or of a bucket: name one of them")),
+    };
+    if source == Source::Profile(to) {
+        return Err(invalid(format!("the data has profile {} already: name another one", order.to)));
+    }
+    if state.profile_of_copies() == Some(from) {
+        return Err(invalid(format!(
+            "this vault stores new copies with profile {}: first give it the new one with `clusterctl vault follow --profile {}`",
+            order.from, order.to
+        )));
+    }
+    if state.map().nodes().len() < 2 {
+        return Err(invalid("a second storage node has to compare the new shards: add one"));
+    }
+    // With two new profiles, a shared extent could change back and forth.
+    if let Some((task, other)) =
+        conversions(state).find(|(_, other)| other.to != to || other.source == source)
+    {
+        let sentence = format!(
+            "{} {}: wait for its end, or type `clusterctl task cancel {}`",
+            describe(task),
+            if other.to == to {
+                "has this data already"
+            } else {
+                "runs, and all recodings at a time need the same new profile"
+            },
+            task.id
+        );
+        return Err(refuse(ErrorCode::Locked, sentence));
+    }
+    if conversions(state).count() >= ACTIVE_MAX {
+        return Err(invalid(format!(
+            "{ACTIVE_MAX} recodings run at once: wait for some, or recode their whole profile"
+        )));
+    }
+    Ok((Conversion { source, to, may_weaken: order.may_weaken }, state.profile(from)?))
+}
+
+/// Begins the task of an order that has its signatures.
+pub(crate) fn begin_recode(state: &mut SiteLayer, tx: &mut Tx<'_>, order: &wire::Recode) -> Result<()> {
+    let (conversion, from) = check_recode(state, order)?;
+    if is_weaker(state.profile(conversion.to)?, from) && !order.may_weaken {
+        let sentence = format!(
+            "profile {} tolerates fewer failures than {}: add --allow-weaker, and have a second operator approve it",
+            order.to,
+            from.name()
+        );
+        return Err(refuse(ErrorCode::ApprovalNeeded, sentence));
+    }
+    let (id, next) = next_id(state.totals.next_task, "tasks")?;
+    state.totals.next_task = next;
+    let bucket = if let Source::Bucket(bucket) = conversion.source { bucket.0 } else { 0 };
+    let task = wire::Task {
+        id,
+        kind: TaskKind::Recode.into(),
+        state: TaskState::Running.into(),
+        created_ms: tx.now.as_millis(),
+        limit_bytes_per_s: order.limit_bytes_per_s,
+        bytes_total: bytes_of_source(state, conversion.source),
+        recoding: Some(wire::Recoding { order: Some(order.clone()), bucket, kept_bytes: 0 }),
+        ..Default::default()
+    };
+    state.put_task(tx, task);
+    Ok(())
+}
+
+/// The recodings that run or are paused. A task counts only with its signed order, which a snapshot cannot invent.
+pub fn conversions(state: &SiteLayer) -> impl Iterator<Item = (&wire::Task, Conversion)> {
+    state.tasks().active().filter_map(|task| {
+        let order = task.recode().filter(|order| state.signed_recodes().any(|signed| signed == *order))?;
+        let named = |name: &str| state.map().profile_named(name).map(Profile::id);
+        let source = match order.from.as_str() {
+            "" => Source::Bucket(BucketId(task.recoding.as_ref()?.bucket)),
+            from => Source::Profile(named(from)?),
         };
-        if source == Source::Profile(to) {
-            return Err(invalid(format!("the data has profile {} already: name another one", order.to)));
-        }
-        if self.profile_of_copies() == Some(from) {
-            return Err(invalid(format!(
-                "this vault stores new copies with profile {}: first give it the new one with `clusterctl vault follow --profile {}`",
-                order.from, order.to
-            )));
-        }
-        if self.map.nodes().len() < 2 {
-            return Err(invalid("a second storage node has to compare the new shards: add one"));
-        }
-        // With two new profiles, a shared extent could change back and forth.
-        if let Some((task, other)) =
-            self.conversions().find(|(_, other)| other.to != to || other.source == source)
-        {
-            let sentence = format!(
-                "{} {}: wait for its end, or type `clusterctl task cancel {}`",
-                describe(task),
-                if other.to == to {
-                    "has this data already"
-                } else {
-                    "runs, and all recodings at a time need the same new profile"
-                },
-                task.id
-            );
-            return Err(refuse(ErrorCode::Locked, sentence));
-        }
-        if self.conversions().count() >= ACTIVE_MAX {
-            return Err(invalid(format!(
-                "{ACTIVE_MAX} recodings run at once: wait for some, or recode their whole profile"
-            )));
-        }
-        Ok((Conversion { source, to, may_weaken: order.may_weaken }, self.profile(from)?))
-    }
+        Some((task, Conversion { source, to: named(&order.to)?, may_weaken: order.may_weaken }))
+    })
+}
 
-    /// Begins the task of an order that has its signatures.
-    pub(crate) fn begin_recode(&mut self, tx: &mut Tx<'_>, order: &wire::Recode) -> Result<()> {
-        let (conversion, from) = self.check_recode(order)?;
-        if is_weaker(self.profile(conversion.to)?, from) && !order.may_weaken {
-            let sentence = format!(
-                "profile {} tolerates fewer failures than {}: add --allow-weaker, and have a second operator approve it",
-                order.to,
-                from.name()
-            );
-            return Err(refuse(ErrorCode::ApprovalNeeded, sentence));
+/// Decides about an extent of this group. The caller knows whether a bucket has the extent.
+pub fn destination(
+    state: &SiteLayer,
+    conversion: Conversion,
+    group: &Group,
+    row: &wire::ExtentRow,
+) -> Destination {
+    let find = |main| state.with_companion(main).find(|profile| profile.id() == group.profile);
+    let (old, is_own) = match conversion.source {
+        Source::Profile(from) => (find(from), true),
+        // The extent of a copy may belong to a version in another bucket, too.
+        Source::Bucket(bucket) => (state.map().profiles().get(&group.profile), row.bucket == bucket.0),
+    };
+    let is_fit = |profile: &&Profile| profile.small().is_none_or(|small| row.length > small.bytes_max.into());
+    match old.zip(state.with_companion(conversion.to).find(is_fit)).filter(|_| find(conversion.to).is_none())
+    {
+        None => Destination::Stays,
+        Some((old, new)) if is_weaker(new, old) && !(conversion.may_weaken && is_own) => {
+            Destination::StaysStronger
         }
-        let (id, next) = next_id(self.totals.next_task, "tasks")?;
-        self.totals.next_task = next;
-        let bucket = if let Source::Bucket(bucket) = conversion.source { bucket.0 } else { 0 };
-        let task = wire::Task {
-            id,
-            kind: TaskKind::Recode.into(),
-            state: TaskState::Running.into(),
-            created_ms: tx.now.as_millis(),
-            limit_bytes_per_s: order.limit_bytes_per_s,
-            bytes_total: self.bytes_of_source(conversion.source),
-            recoding: Some(wire::Recoding { order: Some(order.clone()), bucket, kept_bytes: 0 }),
-            ..Default::default()
-        };
-        self.put_task(tx, task);
-        Ok(())
+        Some((_, new)) => Destination::Profile(new.id()),
     }
+}
 
-    /// The recodings that run or are paused. A task counts only with its signed order, which a snapshot cannot invent.
-    pub fn conversions(&self) -> impl Iterator<Item = (&wire::Task, Conversion)> {
-        self.tasks.active().filter_map(|task| {
-            let order = task.recode().filter(|order| self.signed_recodes().any(|signed| signed == *order))?;
-            let named = |name: &str| self.map.profile_named(name).map(Profile::id);
-            let source = match order.from.as_str() {
-                "" => Source::Bucket(BucketId(task.recoding.as_ref()?.bucket)),
-                from => Source::Profile(named(from)?),
-            };
-            Some((task, Conversion { source, to: named(&order.to)?, may_weaken: order.may_weaken }))
-        })
-    }
+/// The groups of a profile and of its companion.
+pub fn groups_of(state: &SiteLayer, profile: ProfileId) -> impl Iterator<Item = &Group> {
+    let ids = Vec::from_iter(state.with_companion(profile).map(Profile::id));
+    state.map().groups().values().filter(move |group| ids.contains(&group.profile))
+}
 
-    /// Decides about an extent of this group. The caller knows whether a bucket has the extent.
-    pub fn destination(&self, conversion: Conversion, group: &Group, row: &wire::ExtentRow) -> Destination {
-        let find = |main| self.with_companion(main).find(|profile| profile.id() == group.profile);
-        let (old, is_own) = match conversion.source {
-            Source::Profile(from) => (find(from), true),
-            // The extent of a copy may belong to a version in another bucket, too.
-            Source::Bucket(bucket) => (self.map.profiles().get(&group.profile), row.bucket == bucket.0),
-        };
-        let is_fit =
-            |profile: &&Profile| profile.small().is_none_or(|small| row.length > small.bytes_max.into());
-        match old
-            .zip(self.with_companion(conversion.to).find(is_fit))
-            .filter(|_| find(conversion.to).is_none())
-        {
-            None => Destination::Stays,
-            Some((old, new)) if is_weaker(new, old) && !(conversion.may_weaken && is_own) => {
-                Destination::StaysStronger
-            }
-            Some((_, new)) => Destination::Profile(new.id()),
+/// The bytes that a profile still has to give up, or all bytes of a bucket but those of its deleted versions.
+pub fn bytes_of_source(state: &SiteLayer, source: Source) -> u64 {
+    match source {
+        Source::Profile(id) => {
+            groups_of(state, id).map(|group| state.current_bytes(group.id)).fold(0, u64::saturating_add)
         }
+        Source::Bucket(id) => state
+            .bucket_rows()
+            .get(&id)
+            .map_or(0, |row| row.bytes.saturating_add(row.older_bytes).saturating_add(row.upload_bytes)),
     }
+}
 
-    /// The groups of a profile and of its companion.
-    pub fn groups_of(&self, profile: ProfileId) -> impl Iterator<Item = &Group> {
-        let ids = Vec::from_iter(self.with_companion(profile).map(Profile::id));
-        self.map.groups().values().filter(move |group| ids.contains(&group.profile))
-    }
+/// The tenants and names of the buckets that still have to get the new profile.
+pub fn buckets_to_switch(state: &SiteLayer, conversion: Conversion) -> impl Iterator<Item = (&str, &str)> {
+    let is_due = move |row: &&wire::BucketRow| {
+        row.clearing.is_none() && conversion.empties(row, ProfileId(row.profile))
+    };
+    state.bucket_rows().values().filter(is_due).filter_map(|row| state.names_of(BucketId(row.id)))
+}
 
-    /// The bytes that a profile still has to give up, or all bytes of a bucket but those of its deleted versions.
-    pub fn bytes_of_source(&self, source: Source) -> u64 {
-        match source {
-            Source::Profile(id) => {
-                self.groups_of(id).map(|group| self.current_bytes(group.id)).fold(0, u64::saturating_add)
-            }
-            Source::Bucket(id) => self
-                .buckets
-                .get(&id)
-                .map_or(0, |row| row.bytes.saturating_add(row.older_bytes).saturating_add(row.upload_bytes)),
-        }
+/// Describes a bucket or a vault that may still write extents that the recoding would have to cover.
+pub fn writer_of(state: &SiteLayer, conversion: Conversion) -> Option<String> {
+    if state.profile_of_copies().is_some_and(|id| conversion.source == Source::Profile(id)) {
+        return Some(
+            "this vault stores new copies with the old profile: type `clusterctl vault follow --profile NAME`"
+                .to_owned(),
+        );
     }
+    let writes = |row: &&wire::BucketRow| {
+        row.clearing.is_none() && state.profiles_of(row).both().any(|id| conversion.empties(row, id))
+    };
+    let row = state.bucket_rows().values().filter(writes).max_by_key(|row| row.former_profile_until_ms)?;
+    let (tenant, name) = state.names_of(BucketId(row.id))?;
+    let until = proto::Timestamp::from_millis(row.former_profile_until_ms).max(state.cluster_time());
+    Some(format!("running puts to {tenant}/{name} may use the old profile until {until}"))
+}
 
-    /// The tenants and names of the buckets that still have to get the new profile.
-    pub fn buckets_to_switch(&self, conversion: Conversion) -> impl Iterator<Item = (&str, &str)> {
-        let is_due = move |row: &&wire::BucketRow| {
-            row.clearing.is_none() && conversion.empties(row, ProfileId(row.profile))
-        };
-        self.buckets.values().filter(is_due).filter_map(|row| self.names_of(BucketId(row.id)))
-    }
-
-    /// Describes a bucket or a vault that may still write extents that the recoding would have to cover.
-    pub fn writer_of(&self, conversion: Conversion) -> Option<String> {
-        if self.profile_of_copies().is_some_and(|id| conversion.source == Source::Profile(id)) {
-            return Some(
-                "this vault stores new copies with the old profile: type `clusterctl vault follow --profile NAME`"
-                    .to_owned(),
-            );
-        }
-        let writes = |row: &&wire::BucketRow| {
-            row.clearing.is_none() && self.profiles_of(row).both().any(|id| conversion.empties(row, id))
-        };
-        let row = self.buckets.values().filter(writes).max_by_key(|row| row.former_profile_until_ms)?;
-        let (tenant, name) = self.names_of(BucketId(row.id))?;
-        let until = proto::Timestamp::from_millis(row.former_profile_until_ms).max(self.cluster_time());
-        Some(format!("running puts to {tenant}/{name} may use the old profile until {until}"))
-    }
-
-    /// Whether a recoding has no writers and no old extents left. Only the leader knows whether it has found all extents.
-    pub fn may_end_recode(&self, task: &wire::Task) -> bool {
-        task.recoding.as_ref().is_some_and(|recoding| recoding.kept_bytes == 0)
-            && self
-                .conversions()
-                .any(|(other, conversion)| other.id == task.id && self.writer_of(conversion).is_none())
-    }
+/// Whether a recoding has no writers and no old extents left. Only the leader knows whether it has found all extents.
+pub fn may_end_recode(state: &SiteLayer, task: &wire::Task) -> bool {
+    task.recoding.as_ref().is_some_and(|recoding| recoding.kept_bytes == 0)
+        && conversions(state)
+            .any(|(other, conversion)| other.id == task.id && writer_of(state, conversion).is_none())
 }
 
 impl Conversion {

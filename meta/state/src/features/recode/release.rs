@@ -8,122 +8,117 @@ use proto::text::quoted;
 use proto::{ErrorCode, GroupId, TaskId, Timestamp, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Result, refuse};
 use crate::db::parse::shortened;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, row};
 use crate::map::forwarding::key_of;
 use crate::map::swaps;
+use crate::sites::SiteLayer;
 
 /// The places of backups that are told apart. Further places share an entry.
 const PLACES_MAX: usize = 16;
 /// The longest name of such a place.
 const PLACE_BYTES_MAX: usize = 256;
 
-impl MetaState {
-    /// Remembers the oldest backup of a place. A place that has got no backup for a week is forgotten.
-    pub(crate) fn record_kept_backups(
-        &mut self,
-        tx: &mut Tx<'_>,
-        note: wire::NoteKeptBackups,
-    ) -> Result<Outcome> {
-        let noted_ms = self.retention_time().as_millis();
-        let place = shortened(&note.place, PLACE_BYTES_MAX);
-        // No backup covers an entry behind this one.
-        let oldest_index = note.oldest_index.min(tx.version.0.saturating_sub(self.totals.version_base));
-        self.change_upkeep(tx, |wire::Upkeep { backup_places: places, .. }| {
-            places.retain(|it| it.place != place && noted_ms <= it.noted_ms.saturating_add(RECODE_KEEP_MS));
-            places.push(wire::BackupPlace { place, oldest_index, noted_ms });
-            places.sort_by_key(|it| it.oldest_index);
-            if places.len() > PLACES_MAX {
-                // The entry before the removed one needs at least the same extents.
-                places.truncate(PLACES_MAX);
-                let last = &mut places[PLACES_MAX - 1];
-                *last = wire::BackupPlace { place: "one of several".to_owned(), noted_ms, ..*last };
-            }
-        });
-        Ok(Outcome::Done(true))
-    }
+/// Remembers the oldest backup of a place. A place that has got no backup for a week is forgotten.
+pub(crate) fn record_kept_backups(
+    state: &mut SiteLayer,
+    tx: &mut Tx<'_>,
+    note: wire::NoteKeptBackups,
+) -> Result<Outcome> {
+    let noted_ms = state.retention_time().as_millis();
+    let place = shortened(&note.place, PLACE_BYTES_MAX);
+    // No backup covers an entry behind this one.
+    let oldest_index = note.oldest_index.min(tx.version.0.saturating_sub(state.totals.version_base));
+    state.change_upkeep(tx, |wire::Upkeep { backup_places: places, .. }| {
+        places.retain(|it| it.place != place && noted_ms <= it.noted_ms.saturating_add(RECODE_KEEP_MS));
+        places.push(wire::BackupPlace { place, oldest_index, noted_ms });
+        places.sort_by_key(|it| it.oldest_index);
+        if places.len() > PLACES_MAX {
+            // The entry before the removed one needs at least the same extents.
+            places.truncate(PLACES_MAX);
+            let last = &mut places[PLACES_MAX - 1];
+            *last = wire::BackupPlace { place: "one of several".to_owned(), noted_ms, ..*last };
+        }
+    });
+    Ok(Outcome::Done(true))
+}
 
-    pub(crate) fn release_extents(
-        &mut self,
-        tx: &mut Tx<'_>,
-        named: wire::ReleaseExtents,
-    ) -> Result<Outcome> {
-        let key = swaps::release_key(&named);
-        let Some(release) = tx.row::<wire::ReleaseExtents>(t::SWAPS, &key)? else {
-            return Ok(Outcome::Done(true));
-        };
-        if let Some(reason) = self.obstacle_to_release(&tx.view(), &release, tx.now)? {
-            return Err(refuse(ErrorCode::Locked, reason));
+pub(crate) fn release_extents(
+    state: &mut SiteLayer,
+    tx: &mut Tx<'_>,
+    named: wire::ReleaseExtents,
+) -> Result<Outcome> {
+    let key = swaps::release_key(&named);
+    let Some(release) = tx.row::<wire::ReleaseExtents>(t::SWAPS, &key)? else {
+        return Ok(Outcome::Done(true));
+    };
+    if let Some(reason) = obstacle_to_release(state, &tx.view(), &release, tx.now)? {
+        return Err(refuse(ErrorCode::Locked, reason));
+    }
+    for (old, row) in kept_extents(&tx.view(), release.batch)? {
+        tx.put(t::RECODED, key_of(&old)?, &wire::ForwardingRow { keeps_old: false, ..row });
+        state.retire_old(tx, &old)?;
+    }
+    tx.delete(t::SWAPS, key);
+    if let Some(mut task) = state.tasks().get(TaskId(release.task)).filter(|task| task.is_active()).cloned() {
+        task.recoding.iter_mut().for_each(|it| it.kept_bytes = it.kept_bytes.saturating_sub(release.bytes));
+        state.put_task(tx, task);
+    }
+    Ok(Outcome::Done(true))
+}
+
+/// Why the old extents of a batch have to stay at the cluster time `now`.
+///
+/// # Errors
+///
+/// Those of the store.
+pub fn obstacle_to_release(
+    state: &SiteLayer,
+    kv: &dyn KvRead,
+    release: &wire::ReleaseExtents,
+    now: Timestamp,
+) -> Result<Option<String>> {
+    if state.tasks().get(TaskId(release.task)).is_some_and(|task| task.state() == wire::TaskState::Paused) {
+        return Ok(Some(format!("task {} is paused", release.task)));
+    }
+    if state.retention_time_at(now).as_millis() < release.due_ms {
+        let due = Timestamp::from_millis(release.due_ms.saturating_add(state.protection().held_back_ms));
+        return Ok(Some(format!("the next old shards stay until {due}")));
+    }
+    match state.upkeep().backup_places.iter().min_by_key(|place| place.oldest_index) {
+        None => {
+            return Ok(Some(
+                "the old shards stay until `clusterctl meta backup` has made a backup".to_owned(),
+            ));
         }
-        for (old, row) in kept_extents(&tx.view(), release.batch)? {
-            tx.put(t::RECODED, key_of(&old)?, &wire::ForwardingRow { keeps_old: false, ..row });
-            self.retire_old(tx, &old)?;
+        Some(oldest) if oldest.oldest_index < release.batch => {
+            return Ok(Some(format!(
+                "the oldest backup still needs the old shards (place: {})",
+                quoted(&oldest.place)
+            )));
         }
-        tx.delete(t::SWAPS, key);
-        if let Some(mut task) = self.tasks.get(TaskId(release.task)).filter(|task| task.is_active()).cloned()
+        Some(_) => {}
+    }
+    let successors = kept_extents(kv, release.batch)?.into_iter().flat_map(|(_, row)| row.new).collect();
+    for new in state.current_extents(kv, successors)? {
+        let group = state.map().groups().get(&GroupId(new.group));
+        if !group.is_some_and(|group| is_sound(state, group) && !group.below_policy)
+            || kv.get(t::INCOMPLETE, &key_of(&new)?)?.is_some()
         {
-            task.recoding
-                .iter_mut()
-                .for_each(|it| it.kept_bytes = it.kept_bytes.saturating_sub(release.bytes));
-            self.put_task(tx, task);
+            return Ok(Some(format!("the old shards stay until group {} is whole again", new.group)));
         }
-        Ok(Outcome::Done(true))
     }
+    Ok(None)
+}
 
-    /// Why the old extents of a batch have to stay at the cluster time `now`.
-    ///
-    /// # Errors
-    ///
-    /// Those of the store.
-    pub fn obstacle_to_release(
-        &self,
-        kv: &dyn KvRead,
-        release: &wire::ReleaseExtents,
-        now: Timestamp,
-    ) -> Result<Option<String>> {
-        if self.tasks.get(TaskId(release.task)).is_some_and(|task| task.state() == wire::TaskState::Paused) {
-            return Ok(Some(format!("task {} is paused", release.task)));
-        }
-        if self.retention_time_at(now).as_millis() < release.due_ms {
-            let due = Timestamp::from_millis(release.due_ms.saturating_add(self.protection.held_back_ms));
-            return Ok(Some(format!("the next old shards stay until {due}")));
-        }
-        match self.upkeep.backup_places.iter().min_by_key(|place| place.oldest_index) {
-            None => {
-                return Ok(Some(
-                    "the old shards stay until `clusterctl meta backup` has made a backup".to_owned(),
-                ));
-            }
-            Some(oldest) if oldest.oldest_index < release.batch => {
-                return Ok(Some(format!(
-                    "the oldest backup still needs the old shards (place: {})",
-                    quoted(&oldest.place)
-                )));
-            }
-            Some(_) => {}
-        }
-        let successors = kept_extents(kv, release.batch)?.into_iter().flat_map(|(_, row)| row.new).collect();
-        for new in self.current_extents(kv, successors)? {
-            let group = self.map.groups().get(&GroupId(new.group));
-            if !group.is_some_and(|group| self.is_sound(group) && !group.below_policy)
-                || kv.get(t::INCOMPLETE, &key_of(&new)?)?.is_some()
-            {
-                return Ok(Some(format!("the old shards stay until group {} is whole again", new.group)));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Whether each slot of the group is whole, on a disk that is up.
-    pub fn is_sound(&self, group: &Group) -> bool {
-        group
-            .slots
-            .iter()
-            .all(|slot| slot.state == SlotState::Whole && self.map.disk_health(slot.disk) == Health::Up)
-    }
+/// Whether each slot of the group is whole, on a disk that is up.
+pub fn is_sound(state: &SiteLayer, group: &Group) -> bool {
+    group
+        .slots
+        .iter()
+        .all(|slot| slot.state == SlotState::Whole && state.map().disk_health(slot.disk) == Health::Up)
 }
 
 /// The old extents that a batch has swapped and still keeps, with their forwarding rows.

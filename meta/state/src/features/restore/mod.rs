@@ -17,12 +17,16 @@ use proto::{BucketName, ErrorCode, ObjectKey, TaskId, Timestamp, wire};
 use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
-use crate::MetaState;
 use crate::db::error::{Error, Result, invalid, refuse};
 use crate::db::parse::next_id;
 use crate::db::pending::Pending;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::features::restore::buckets::{
+    bucket_then, close_bucket, has_earlier_history, open_bucket, remember_restored,
+};
+use crate::features::restore::versions::restore_versions;
+use crate::guards::GuardLayer;
 use crate::guards::watch::caller;
 use crate::map::tasks::{Ending, describe};
 use crate::tenants::bounds::Sharing;
@@ -50,229 +54,234 @@ struct Step<'a> {
     keeps_quota: bool,
 }
 
-impl MetaState {
-    /// An undelete passes the freeze, and may add a version behind the position of a restore. That restore must then keep the
-    /// versioning and the object lock that the version needs.
-    pub(crate) fn tell_restore(&mut self, tx: &mut Tx<'_>, tenant: &str, bucket: &str) -> Result<()> {
-        if self.level() >= proto::Level::SOUND_RESTORES
-            && let Some(mut task) = self.restore_of(tenant).cloned()
-            && let Some(progress) = task.restored.as_mut().filter(|progress| progress.bucket == bucket)
-        {
-            let row = self.bucket(tenant, bucket)?;
-            progress.has_named |= row.versioning() == wire::Versioning::Enabled;
-            progress.has_lock |= row.lock.is_some_and(|lock| lock.default_retention.is_some());
-            self.put_task(tx, task);
-        }
-        Ok(())
+/// An undelete passes the freeze, and may add a version behind the position of a restore. That restore must then keep the
+/// versioning and the object lock that the version needs.
+pub(crate) fn tell_restore(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    tenant: &str,
+    bucket: &str,
+) -> Result<()> {
+    if state.level() >= proto::Level::SOUND_RESTORES
+        && let Some(mut task) = state.restore_of(tenant).cloned()
+        && let Some(progress) = task.restored.as_mut().filter(|progress| progress.bucket == bucket)
+    {
+        let row = state.bucket(tenant, bucket)?;
+        progress.has_named |= row.versioning() == wire::Versioning::Enabled;
+        progress.has_lock |= row.lock.is_some_and(|lock| lock.default_retention.is_some());
+        state.put_task(tx, task);
     }
+    Ok(())
+}
 
-    /// Commands that continue the running restores.
-    pub fn restores(&self, versions_max: u32) -> Vec<wire::ContinueRestore> {
-        let is_running =
-            |task: &&wire::Task| task.state() == TaskState::Running && task.kind() == TaskKind::Restore;
-        self.tasks
-            .active()
-            .filter(is_running)
-            .map(|task| wire::ContinueRestore { task: task.id, versions_max })
-            .collect()
+/// Commands that continue the running restores.
+pub fn restores(state: &GuardLayer, versions_max: u32) -> Vec<wire::ContinueRestore> {
+    let is_running =
+        |task: &&wire::Task| task.state() == TaskState::Running && task.kind() == TaskKind::Restore;
+    state
+        .tasks()
+        .active()
+        .filter(is_running)
+        .map(|task| wire::ContinueRestore { task: task.id, versions_max })
+        .collect()
+}
+
+pub(crate) fn begin_restore(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    begin: wire::BeginRestore,
+) -> Result<Outcome> {
+    let restore = begin.restore.unwrap_or_default();
+    if let Some(task) = state.restore_of(&restore.tenant) {
+        if task.restore.as_ref() == Some(&restore) {
+            return Ok(Outcome::Task(task.clone()));
+        }
+        return Err(invalid(format!("{} is under way: wait for it, or cancel it", describe(task))));
     }
-
-    pub(crate) fn begin_restore(&mut self, tx: &mut Tx<'_>, begin: wire::BeginRestore) -> Result<Outcome> {
-        let restore = begin.restore.unwrap_or_default();
-        if let Some(task) = self.restore_of(&restore.tenant) {
-            if task.restore.as_ref() == Some(&restore) {
-                return Ok(Outcome::Task(task.clone()));
-            }
-            return Err(invalid(format!("{} is under way: wait for it, or cancel it", describe(task))));
-        }
-        self.check_new_restore(tx, &restore)?;
-        let (id, next) = next_id(self.totals.next_task, "tasks")?;
-        let member = (!tx.person.is_empty() && self.level() >= proto::Level::HISTORIES).then(|| caller(tx));
-        if let Some(member) = &member {
-            let event = history::event(tx, member.clone(), "begin-restore", &restore.to_string());
-            self.remember_event(tx, &restore.tenant, event)?;
-        }
-        let task = wire::Task {
-            member,
-            id,
-            kind: TaskKind::Restore.into(),
-            state: TaskState::Running.into(),
-            created_ms: tx.now.as_millis(),
-            slots_total: begin.versions_total,
-            bytes_total: begin.bytes_total,
-            tenant: restore.tenant.clone(),
-            bucket: restore.bucket.clone(),
-            restore: Some(restore),
-            ..Default::default()
-        };
-        self.totals.next_task = next;
-        self.put_task(tx, task.clone());
-        Ok(Outcome::Task(task))
+    check_new_restore(state, tx, &restore)?;
+    let (id, next) = next_id(state.totals.next_task, "tasks")?;
+    let member = (!tx.person.is_empty() && state.level() >= proto::Level::HISTORIES).then(|| caller(tx));
+    if let Some(member) = &member {
+        let event = history::event(tx, member.clone(), "begin-restore", &restore.to_string());
+        state.remember_event(tx, &restore.tenant, event)?;
     }
+    let task = wire::Task {
+        member,
+        id,
+        kind: TaskKind::Restore.into(),
+        state: TaskState::Running.into(),
+        created_ms: tx.now.as_millis(),
+        slots_total: begin.versions_total,
+        bytes_total: begin.bytes_total,
+        tenant: restore.tenant.clone(),
+        bucket: restore.bucket.clone(),
+        restore: Some(restore),
+        ..Default::default()
+    };
+    state.totals.next_task = next;
+    state.put_task(tx, task.clone());
+    Ok(Outcome::Task(task))
+}
 
-    fn check_new_restore(&self, tx: &Tx<'_>, restore: &wire::Restore) -> Result<()> {
-        let wire::Restore { tenant, bucket, as_of_ms, removes_newer, into, .. } = restore;
-        self.check_restorable(tenant)?;
-        for name in [bucket, into].into_iter().filter(|name| !name.is_empty()) {
-            name.parse::<BucketName>()?;
-        }
-        if restore.is_key || !restore.prefix.is_empty() {
-            self.check_level_of(&wire::change_request::Change::Restore(restore.clone()))?;
-            ObjectKey::parse(restore.prefix.clone())?;
-            if bucket.is_empty() {
-                return Err(invalid("a restore of a prefix or a key needs one bucket"));
-            }
-        }
-        if *as_of_ms >= tx.now.as_millis() {
-            return Err(invalid(format!(
-                "the time of the restore is not in the past: cluster time is {}",
-                tx.now
-            )));
-        }
-        let complete_from_ms = self.complete_from_ms(tenant);
-        if *removes_newer && *as_of_ms < complete_from_ms {
-            return Err(invalid(format!(
-                "versions that were deleted until {} are purged, so a newer version may be the only one of its key: choose a \
-                 later time, or do not remove newer versions",
-                Timestamp::from_millis(complete_from_ms)
-            )));
-        }
-        if !into.is_empty() && (bucket.is_empty() || *removes_newer || into == bucket) {
-            return Err(invalid(
-                "a restore into another bucket needs one source bucket, and removes nothing",
-            ));
-        }
-        if self.bucket(tenant, into).is_ok() {
-            return Err(refuse(
-                ErrorCode::AlreadyExists,
-                format!("bucket {into} exists already: name a new bucket"),
-            ));
-        }
-        if !bucket.is_empty() && self.next_bucket(tx, tenant, bucket.as_bytes())?.as_ref() != Some(bucket) {
-            let sentence =
-                format!("tenant {tenant} has no bucket {bucket}, and no deleted versions of such a bucket");
-            return Err(refuse(ErrorCode::NoSuchBucket, sentence));
-        }
-        Ok(())
+fn check_new_restore(state: &GuardLayer, tx: &Tx<'_>, restore: &wire::Restore) -> Result<()> {
+    let wire::Restore { tenant, bucket, as_of_ms, removes_newer, into, .. } = restore;
+    check_restorable(state, tenant)?;
+    for name in [bucket, into].into_iter().filter(|name| !name.is_empty()) {
+        name.parse::<BucketName>()?;
     }
-
-    fn check_restorable(&self, tenant: &str) -> Result<()> {
-        self.check_known(tenant)?;
-        if !self.tenants.contains_key(tenant) {
-            let sentence = format!(
-                "tenant {tenant} is deleted: create it again with `clusterctl tenant create {tenant}`"
-            );
-            return Err(refuse(ErrorCode::NoSuchTenant, sentence));
-        }
-        if let Some(task) =
-            self.tasks.active().find(|task| task.kind().is_deletion() && task.tenant == tenant)
-        {
-            let sentence = format!(
-                "{} is under way: let it end, since its versions can be restored then",
-                describe(task)
-            );
-            return Err(refuse(ErrorCode::WrongBucketState, sentence));
-        }
-        self.check_counted_bytes(tenant, Sharing::Restore)?;
-        self.check_ledgers_complete()
-    }
-
-    pub(crate) fn continue_restore(
-        &mut self,
-        tx: &mut Tx<'_>,
-        next: wire::ContinueRestore,
-    ) -> Result<Outcome> {
-        let task =
-            self.tasks.get(TaskId(next.task)).filter(|task| task.state() == TaskState::Running).cloned();
-        let Some((restore, mut task)) = task.and_then(|task| Some((task.restore.clone()?, task))) else {
-            return Ok(Outcome::Done(true));
-        };
-        let mut step = Step::new(&restore, task.created_ms, task.restored.take());
-        step.keeps_quota = task.member.is_some() && !restore.into.is_empty();
-        let ending = match self
-            .check_restorable(&restore.tenant)
-            .and_then(|()| self.check_still_past(tx, &restore))
-            .and_then(|()| self.take_step(tx, &mut step, next.versions_max))
-        {
-            Ok(is_done) => is_done.then(Ending::done),
-            Err(Error::Refused(failure)) => Some(Ending::failed(&failure.message)),
-            Err(error) => return Err(error),
-        };
-        if let Some(member) = &task.member {
-            self.count_own_restore(tx, &restore.tenant, member)?;
-        }
-        (task.slots_done, task.bytes_done) = (step.counts.versions_read, step.counts.bytes);
-        task.slots_total = task.slots_total.max(task.slots_done);
-        task.bytes_total = task.bytes_total.max(task.bytes_done);
-        task.restored = Some(step.into_progress());
-        self.put_task(tx, task);
-        if let Some(ending) = ending {
-            self.finish_task(tx, next.task, &ending);
-        }
-        Ok(Outcome::Done(true))
-    }
-
-    /// Once cluster time has gone back before the time of a restore, the dates no longer tell which changes came after that time.
-    fn check_still_past(&self, tx: &Tx<'_>, restore: &wire::Restore) -> Result<()> {
-        if restore.as_of_ms < tx.now.as_millis() || self.level() < proto::Level::SOUND_RESTORES {
-            return Ok(());
-        }
-        Err(invalid(format!(
-            "cluster time was set back to before the time of this restore, and is {} now: restore to an earlier time",
-            tx.now
-        )))
-    }
-
-    /// Returns whether the restore is complete.
-    fn take_step(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, versions_max: u32) -> Result<bool> {
-        let mut budget =
-            if versions_max == 0 { VERSIONS_PER_STEP } else { VERSIONS_PER_STEP.min(versions_max as usize) };
-        while budget > 0 && !self.is_spent(tx) && !step.has_full_page() {
-            let is_new = step.progress.bucket.is_empty() || step.progress.is_bucket_done;
-            if is_new {
-                let Some(bucket) = self.bucket_after(tx, step)? else { return Ok(true) };
-                step.progress = wire::RestoreProgress { bucket, ..Default::default() };
-            }
-            let then = self.bucket_then(tx, step)?;
-            self.open_bucket(tx, step, &then, is_new)?;
-            // The versions of a deleted bucket are deleted one by one, after the bucket.
-            let was_deleted = then.row.is_none() && Self::has_earlier_history(tx, step)?;
-            let opened = self.bucket_state(tx, &step.restore.tenant, step.target())?;
-            let read = self.restore_versions(tx, step, budget, was_deleted)?;
-            // Versions that return may switch on versioning or object lock.
-            if self.level() >= proto::Level::SOUND_RESTORES {
-                self.remember_restored(tx, step, opened)?;
-            }
-            if read < budget {
-                step.progress.is_bucket_done = self.close_bucket(tx, step, &then)?;
-            }
-            budget = budget.saturating_sub(read + VERSIONS_PER_BUCKET);
-        }
-        Ok(false)
-    }
-
-    fn bucket_after(&self, tx: &Tx<'_>, step: &Step<'_>) -> Result<Option<String>> {
-        let (wire::Restore { tenant, bucket, .. }, done) = (step.restore, &step.progress.bucket);
+    if restore.is_key || !restore.prefix.is_empty() {
+        state.check_level_of(&wire::change_request::Change::Restore(restore.clone()))?;
+        ObjectKey::parse(restore.prefix.clone())?;
         if bucket.is_empty() {
-            // In keys, a name ends with the byte 0.
-            self.next_bucket(tx, tenant, &[done.as_bytes(), &[1]].concat())
-        } else {
-            Ok(done.is_empty().then(|| bucket.clone()))
+            return Err(invalid("a restore of a prefix or a key needs one bucket"));
         }
     }
+    if *as_of_ms >= tx.now.as_millis() {
+        return Err(invalid(format!(
+            "the time of the restore is not in the past: cluster time is {}",
+            tx.now
+        )));
+    }
+    let complete_from_ms = state.complete_from_ms(tenant);
+    if *removes_newer && *as_of_ms < complete_from_ms {
+        return Err(invalid(format!(
+            "versions that were deleted until {} are purged, so a newer version may be the only one of its key: choose a \
+             later time, or do not remove newer versions",
+            Timestamp::from_millis(complete_from_ms)
+        )));
+    }
+    if !into.is_empty() && (bucket.is_empty() || *removes_newer || into == bucket) {
+        return Err(invalid("a restore into another bucket needs one source bucket, and removes nothing"));
+    }
+    if state.bucket(tenant, into).is_ok() {
+        return Err(refuse(
+            ErrorCode::AlreadyExists,
+            format!("bucket {into} exists already: name a new bucket"),
+        ));
+    }
+    if !bucket.is_empty() && next_bucket(state, tx, tenant, bucket.as_bytes())?.as_ref() != Some(bucket) {
+        let sentence =
+            format!("tenant {tenant} has no bucket {bucket}, and no deleted versions of such a bucket");
+        return Err(refuse(ErrorCode::NoSuchBucket, sentence));
+    }
+    Ok(())
+}
 
-    /// The first name from `from` on, among the buckets that exist, have a history, or have left deleted versions.
-    fn next_bucket(&self, tx: &Tx<'_>, tenant: &str, from: &[u8]) -> Result<Option<String>> {
-        let mut names =
-            Vec::from_iter(self.bucket_names(tenant).find(|name| name.as_bytes() >= from).map(str::to_owned));
-        for (table, base) in
-            [(t::HISTORY, t::bucket_histories(tenant)), (t::DELETED, t::tenant_key(tenant, &[]))]
-        {
-            let first = tx.scan(table, &KeyRange::prefix(&base).from(&[&base, from].concat()), 1)?.pop();
-            names.extend(first.map(|(key, _)| t::name_at(&key, base.len())));
-        }
-        Ok(names.into_iter().min())
+fn check_restorable(state: &GuardLayer, tenant: &str) -> Result<()> {
+    state.check_known(tenant)?;
+    if !state.tenant_rows().contains_key(tenant) {
+        let sentence =
+            format!("tenant {tenant} is deleted: create it again with `clusterctl tenant create {tenant}`");
+        return Err(refuse(ErrorCode::NoSuchTenant, sentence));
     }
+    if let Some(task) = state.tasks().active().find(|task| task.kind().is_deletion() && task.tenant == tenant)
+    {
+        let sentence =
+            format!("{} is under way: let it end, since its versions can be restored then", describe(task));
+        return Err(refuse(ErrorCode::WrongBucketState, sentence));
+    }
+    state.check_counted_bytes(tenant, Sharing::Restore)?;
+    state.check_ledgers_complete()
+}
+
+pub(crate) fn continue_restore(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    next: wire::ContinueRestore,
+) -> Result<Outcome> {
+    let task =
+        state.tasks().get(TaskId(next.task)).filter(|task| task.state() == TaskState::Running).cloned();
+    let Some((restore, mut task)) = task.and_then(|task| Some((task.restore.clone()?, task))) else {
+        return Ok(Outcome::Done(true));
+    };
+    let mut step = Step::new(&restore, task.created_ms, task.restored.take());
+    step.keeps_quota = task.member.is_some() && !restore.into.is_empty();
+    let ending = match check_restorable(state, &restore.tenant)
+        .and_then(|()| check_still_past(state, tx, &restore))
+        .and_then(|()| take_step(state, tx, &mut step, next.versions_max))
+    {
+        Ok(is_done) => is_done.then(Ending::done),
+        Err(Error::Refused(failure)) => Some(Ending::failed(&failure.message)),
+        Err(error) => return Err(error),
+    };
+    if let Some(member) = &task.member {
+        state.count_own_restore(tx, &restore.tenant, member)?;
+    }
+    (task.slots_done, task.bytes_done) = (step.counts.versions_read, step.counts.bytes);
+    task.slots_total = task.slots_total.max(task.slots_done);
+    task.bytes_total = task.bytes_total.max(task.bytes_done);
+    task.restored = Some(step.into_progress());
+    state.put_task(tx, task);
+    if let Some(ending) = ending {
+        state.finish_task(tx, next.task, &ending);
+    }
+    Ok(Outcome::Done(true))
+}
+
+/// Once cluster time has gone back before the time of a restore, the dates no longer tell which changes came after that time.
+fn check_still_past(state: &GuardLayer, tx: &Tx<'_>, restore: &wire::Restore) -> Result<()> {
+    if restore.as_of_ms < tx.now.as_millis() || state.level() < proto::Level::SOUND_RESTORES {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "cluster time was set back to before the time of this restore, and is {} now: restore to an earlier time",
+        tx.now
+    )))
+}
+
+/// Returns whether the restore is complete.
+fn take_step(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+    versions_max: u32,
+) -> Result<bool> {
+    let mut budget =
+        if versions_max == 0 { VERSIONS_PER_STEP } else { VERSIONS_PER_STEP.min(versions_max as usize) };
+    while budget > 0 && !state.is_spent(tx) && !step.has_full_page() {
+        let is_new = step.progress.bucket.is_empty() || step.progress.is_bucket_done;
+        if is_new {
+            let Some(bucket) = bucket_after(state, tx, step)? else { return Ok(true) };
+            step.progress = wire::RestoreProgress { bucket, ..Default::default() };
+        }
+        let then = bucket_then(state, tx, step)?;
+        open_bucket(state, tx, step, &then, is_new)?;
+        // The versions of a deleted bucket are deleted one by one, after the bucket.
+        let was_deleted = then.row.is_none() && has_earlier_history(tx, step)?;
+        let opened = state.bucket_state(tx, &step.restore.tenant, step.target())?;
+        let read = restore_versions(state, tx, step, budget, was_deleted)?;
+        // Versions that return may switch on versioning or object lock.
+        if state.level() >= proto::Level::SOUND_RESTORES {
+            remember_restored(state, tx, step, opened)?;
+        }
+        if read < budget {
+            step.progress.is_bucket_done = close_bucket(state, tx, step, &then)?;
+        }
+        budget = budget.saturating_sub(read + VERSIONS_PER_BUCKET);
+    }
+    Ok(false)
+}
+
+fn bucket_after(state: &GuardLayer, tx: &Tx<'_>, step: &Step<'_>) -> Result<Option<String>> {
+    let (wire::Restore { tenant, bucket, .. }, done) = (step.restore, &step.progress.bucket);
+    if bucket.is_empty() {
+        // In keys, a name ends with the byte 0.
+        next_bucket(state, tx, tenant, &[done.as_bytes(), &[1]].concat())
+    } else {
+        Ok(done.is_empty().then(|| bucket.clone()))
+    }
+}
+
+/// The first name from `from` on, among the buckets that exist, have a history, or have left deleted versions.
+fn next_bucket(state: &GuardLayer, tx: &Tx<'_>, tenant: &str, from: &[u8]) -> Result<Option<String>> {
+    let mut names =
+        Vec::from_iter(state.bucket_names(tenant).find(|name| name.as_bytes() >= from).map(str::to_owned));
+    for (table, base) in [(t::HISTORY, t::bucket_histories(tenant)), (t::DELETED, t::tenant_key(tenant, &[]))]
+    {
+        let first = tx.scan(table, &KeyRange::prefix(&base).from(&[&base, from].concat()), 1)?.pop();
+        names.extend(first.map(|(key, _)| t::name_at(&key, base.len())));
+    }
+    Ok(names.into_iter().min())
 }
 
 impl<'a> Step<'a> {
@@ -312,7 +321,7 @@ fn raise(count: &mut u64, by: impl Into<u64>) {
 ///
 /// The refusals of `BeginRestore`; those of the store.
 pub fn plan_restore(
-    state: &MetaState,
+    state: &GuardLayer,
     kv: &dyn KvRead,
     plan: wire::PlanRestore,
     wall: Timestamp,
@@ -321,9 +330,9 @@ pub fn plan_restore(
     let now = state.cluster_time().max(state.limit_time(wall));
     // The versions that the step creates are newer than all others.
     let mut tx = Tx::new(kv, &mut pending, u64::MAX >> 1, now);
-    copy.check_new_restore(&tx, &restore)?;
+    check_new_restore(&copy, &tx, &restore)?;
     let mut step = Step { is_plan: true, ..Step::new(&restore, now.as_millis(), plan.progress) };
-    let is_done = crate::db::error::catch_panic(|| copy.take_step(&mut tx, &mut step, 0))?;
+    let is_done = crate::db::error::catch_panic(|| take_step(&mut copy, &mut tx, &mut step, 0))?;
     Ok(wire::PlanRestoreReply {
         is_done,
         prefix: restore.prefix.clone(),

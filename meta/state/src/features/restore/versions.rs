@@ -14,18 +14,19 @@ use proto::{BucketId, GroupId, wire};
 use wire::{Hold, LockMode};
 
 use super::{Step, raise};
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::pages::Cursor;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
-use crate::features::undelete::copy_of;
+use crate::features::restore::buckets::bucket_for;
 use crate::globals::bounds::{EXTENTS_PER_COMMAND, work_of};
+use crate::guards::GuardLayer;
 use crate::map::extents::extent_id;
 use crate::tenants::quota::Usage;
 use crate::versions::ObjectEntry;
+use crate::versions::contents::share;
 use crate::versions::older::{Versions, find_version, newest_older, rewrite_version, with_access};
-use crate::versions::past::Past;
+use crate::versions::past::{Past, copy_of};
 
 /// Newer keys that are named.
 const EXAMPLES_MAX: usize = 5;
@@ -45,333 +46,340 @@ fn id_of(row: &wire::ObjectRow) -> u64 {
     if row.named { row.version } else { NULL_VERSION }
 }
 
-impl MetaState {
-    /// Handles at most `limit` versions behind the position of the step, and returns their number. Returns `limit` if large rows
-    /// have ended the step early.
-    pub(super) fn restore_versions(
-        &mut self,
-        tx: &mut Tx<'_>,
-        step: &mut Step<'_>,
-        limit: usize,
-        was_deleted: bool,
-    ) -> Result<usize> {
-        let (found, is_full) = self.read_versions(&tx.view(), step, limit)?;
-        let count = if is_full { limit } else { found.len() };
-        let has_history = has_history(tx, step, &found)?;
-        for found in found {
-            tx.work += work_of(&found.row);
-            let position = &mut step.progress;
-            if position.key != found.key {
-                position.key = found.key.clone();
-                (position.has_top, position.has_null, position.is_newer) = (false, false, false);
-            }
-            position.version = found.row.version;
-            raise(&mut step.counts.versions_read, true);
-            let earlier = if was_deleted { None } else { self.version_then(tx, step, &found, has_history)? };
-            // A key has one `null` version at a time, even if wrong clocks make it seem otherwise.
-            if let Some(earlier) = earlier.filter(|row| row.named || !step.progress.has_null) {
-                step.progress.has_null |= !earlier.named;
-                self.restore_version(tx, step, &found, &earlier)?;
-            } else if found.table != t::DELETED && step.restore.into.is_empty() {
-                self.handle_newer(tx, step, &found)?;
-            }
+/// Handles at most `limit` versions behind the position of the step, and returns their number. Returns `limit` if large rows
+/// have ended the step early.
+pub(super) fn restore_versions(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+    limit: usize,
+    was_deleted: bool,
+) -> Result<usize> {
+    let (found, is_full) = read_versions(state, &tx.view(), step, limit)?;
+    let count = if is_full { limit } else { found.len() };
+    let has_history = has_history(tx, step, &found)?;
+    for found in found {
+        tx.work += work_of(&found.row);
+        let position = &mut step.progress;
+        if position.key != found.key {
+            position.key = found.key.clone();
+            (position.has_top, position.has_null, position.is_newer) = (false, false, false);
         }
-        Ok(count)
-    }
-
-    /// The version with the tags, the ACL and the lock that it had at the time of the restore; `None` if it did not exist then.
-    fn version_then(
-        &self,
-        tx: &Tx<'_>,
-        step: &Step<'_>,
-        found: &Found,
-        has_history: bool,
-    ) -> Result<Option<wire::ObjectRow>> {
-        let (wire::Restore { tenant, as_of_ms, .. }, Found { key, row, .. }) = (step.restore, found);
-        let subject =
-            has_history.then(|| t::version_history(tenant, &step.progress.bucket, key, row.version));
-        Ok(match self.version_at(tx, row, subject.as_deref(), *as_of_ms)? {
-            Past::Absent => None,
-            Past::Unchanged => Some(row.clone()),
-            Past::Changed(earlier) => {
-                Some(with(&with_access(row, earlier.is_public), Some(earlier.tags), earlier.lock))
-            }
-        })
-    }
-
-    /// Merges the versions in the bucket with its deleted ones. Also returns whether more may follow.
-    fn read_versions(
-        &self,
-        kv: &dyn KvRead,
-        step: &Step<'_>,
-        mut limit: usize,
-    ) -> Result<(Vec<Found>, bool), StorageError> {
-        let (tenant, wire::RestoreProgress { bucket, key, version, .. }) =
-            (&step.restore.tenant, &step.progress);
-        let mut found = Vec::new();
-        let is_enough = |work: usize| self.has_bounds() && work >= EXTENTS_PER_COMMAND / 2;
-        if let Ok(row) = self.bucket(tenant, bucket) {
-            let mut versions = Versions::new(kv, BucketId(row.id), &step.restore.prefix, limit);
-            if !key.is_empty() {
-                versions.go_behind(key, *version);
-                // An older version of the key may have become its current one.
-                let latest =
-                    find_version(kv, BucketId(row.id), key, 0)?.filter(|latest| latest.version < *version);
-                found.extend(latest.map(|row| Found { key: key.clone(), row, table: t::OBJECTS }));
-            }
-            let mut work = 0;
-            while let Some((key, is_latest)) = versions.peek()?.filter(|_| found.len() < limit) {
-                let table = if is_latest { t::OBJECTS } else { t::VERSIONS };
-                found.extend(versions.next(is_latest)?.map(|row| Found { key, row, table }));
-                work += found.last().map_or(0, |last| work_of(&last.row));
-                if is_enough(work) {
-                    limit = found.len();
-                }
-            }
+        position.version = found.row.version;
+        raise(&mut step.counts.versions_read, true);
+        let earlier = if was_deleted { None } else { version_then(state, tx, step, &found, has_history)? };
+        // A key has one `null` version at a time, even if wrong clocks make it seem otherwise.
+        if let Some(earlier) = earlier.filter(|row| row.named || !step.progress.has_null) {
+            step.progress.has_null |= !earlier.named;
+            restore_version(state, tx, step, &found, &earlier)?;
+        } else if found.table != t::DELETED && step.restore.into.is_empty() {
+            handle_newer(state, tx, step, &found)?;
         }
-        let base = t::deleted_of(tenant, bucket);
-        let range = KeyRange::prefix(&[&base[..], &step.restore.prefix].concat())
-            .after(&t::deleted_key(tenant, bucket, key, *version));
-        let mut deleted = Cursor { kv, table: t::DELETED, range, rows: Vec::new().into_iter() };
+    }
+    Ok(count)
+}
+
+/// The version with the tags, the ACL and the lock that it had at the time of the restore; `None` if it did not exist then.
+fn version_then(
+    state: &GuardLayer,
+    tx: &Tx<'_>,
+    step: &Step<'_>,
+    found: &Found,
+    has_history: bool,
+) -> Result<Option<wire::ObjectRow>> {
+    let (wire::Restore { tenant, as_of_ms, .. }, Found { key, row, .. }) = (step.restore, found);
+    let subject = has_history.then(|| t::version_history(tenant, &step.progress.bucket, key, row.version));
+    Ok(match state.version_at(tx, row, subject.as_deref(), *as_of_ms)? {
+        Past::Absent => None,
+        Past::Unchanged => Some(row.clone()),
+        Past::Changed(earlier) => {
+            Some(with(&with_access(row, earlier.is_public), Some(earlier.tags), earlier.lock))
+        }
+    })
+}
+
+/// Merges the versions in the bucket with its deleted ones. Also returns whether more may follow.
+fn read_versions(
+    state: &GuardLayer,
+    kv: &dyn KvRead,
+    step: &Step<'_>,
+    mut limit: usize,
+) -> Result<(Vec<Found>, bool), StorageError> {
+    let (tenant, wire::RestoreProgress { bucket, key, version, .. }) = (&step.restore.tenant, &step.progress);
+    let mut found = Vec::new();
+    let is_enough = |work: usize| state.has_bounds() && work >= EXTENTS_PER_COMMAND / 2;
+    if let Ok(row) = state.bucket(tenant, bucket) {
+        let mut versions = Versions::new(kv, BucketId(row.id), &step.restore.prefix, limit);
+        if !key.is_empty() {
+            versions.go_behind(key, *version);
+            // An older version of the key may have become its current one.
+            let latest =
+                find_version(kv, BucketId(row.id), key, 0)?.filter(|latest| latest.version < *version);
+            found.extend(latest.map(|row| Found { key: key.clone(), row, table: t::OBJECTS }));
+        }
         let mut work = 0;
-        for count in 1..=limit {
-            let Some((key, value)) = deleted.next(limit)? else { break };
-            let key = t::deleted_object_of(&key, base.len())?;
-            found.push(Found { key, row: decode(t::DELETED, value)?, table: t::DELETED });
+        while let Some((key, is_latest)) = versions.peek()?.filter(|_| found.len() < limit) {
+            let table = if is_latest { t::OBJECTS } else { t::VERSIONS };
+            found.extend(versions.next(is_latest)?.map(|row| Found { key, row, table }));
             work += found.last().map_or(0, |last| work_of(&last.row));
             if is_enough(work) {
-                limit = count;
-                break;
+                limit = found.len();
             }
         }
-        found.sort_by(|a, b| (&a.key, b.row.version).cmp(&(&b.key, a.row.version)));
-        found.truncate(limit);
-        found.retain(|found| step.restore.covers(&found.key));
-        let is_full = found.len() == limit;
-        Ok((found, is_full))
     }
-
-    /// Keeps or deletes a version that did not exist at the time of the restore.
-    fn handle_newer(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, found: &Found) -> Result<()> {
-        let (bucket, key) = (self.bucket_for(tx, step, false)?, &found.key);
-        // This step may have deleted a `null` version already, to make room for an older one.
-        let Some(row) = live(tx, bucket, key, &found.row)? else { return Ok(()) };
-        if found.table == t::OBJECTS && !step.progress.is_newer {
-            step.progress.is_newer = true;
-            raise(&mut step.counts.newer_keys, true);
-            if step.counts.newer_examples.len() < EXAMPLES_MAX {
-                step.counts.newer_examples.push(step.path());
-            }
+    let base = t::deleted_of(tenant, bucket);
+    let range = KeyRange::prefix(&[&base[..], &step.restore.prefix].concat())
+        .after(&t::deleted_key(tenant, bucket, key, *version));
+    let mut deleted = Cursor { kv, table: t::DELETED, range, rows: Vec::new().into_iter() };
+    let mut work = 0;
+    for count in 1..=limit {
+        let Some((key, value)) = deleted.next(limit)? else { break };
+        let key = t::deleted_object_of(&key, base.len())?;
+        found.push(Found { key, row: decode(t::DELETED, value)?, table: t::DELETED });
+        work += found.last().map_or(0, |last| work_of(&last.row));
+        if is_enough(work) {
+            limit = count;
+            break;
         }
-        if step.restore.removes_newer {
-            if self.remove_version(tx, step, bucket, &row)? {
-                return Ok(());
-            }
-            raise(&mut step.counts.locks_kept, true);
-            if ObjectEntry::read(tx, bucket, key)?.version() == Some(row.version) {
-                // A delete marker hides the locked version.
-                self.delete_version(tx, bucket, key, 0, false)?;
-            }
-        }
-        step.keep(&row);
-        Ok(())
     }
+    found.sort_by(|a, b| (&a.key, b.row.version).cmp(&(&b.key, a.row.version)));
+    found.truncate(limit);
+    found.retain(|found| step.restore.covers(&found.key));
+    let is_full = found.len() == limit;
+    Ok((found, is_full))
+}
 
-    /// Deletes a version of the present key, unless its lock prevents that. Returns whether it is deleted.
-    fn remove_version(
-        &mut self,
-        tx: &mut Tx<'_>,
-        step: &mut Step<'_>,
-        bucket: BucketId,
-        row: &wire::ObjectRow,
-    ) -> Result<bool> {
-        let key = step.progress.key.clone();
-        if self.release(row, false).is_err() {
-            let unlocked = with(row, None, self.restored_lock(None, row.lock(), step.restore.unlocks));
-            if self.release(&unlocked, false).is_err() {
-                return Ok(false);
-            }
-            self.change_version(tx, bucket, &key, row, &unlocked)?;
-            raise(&mut step.counts.unlocked, true);
+/// Keeps or deletes a version that did not exist at the time of the restore.
+fn handle_newer(state: &mut GuardLayer, tx: &mut Tx<'_>, step: &mut Step<'_>, found: &Found) -> Result<()> {
+    let (bucket, key) = (bucket_for(state, tx, step, false)?, &found.key);
+    // This step may have deleted a `null` version already, to make room for an older one.
+    let Some(row) = live(tx, bucket, key, &found.row)? else { return Ok(()) };
+    if found.table == t::OBJECTS && !step.progress.is_newer {
+        step.progress.is_newer = true;
+        raise(&mut step.counts.newer_keys, true);
+        if step.counts.newer_examples.len() < EXAMPLES_MAX {
+            step.counts.newer_examples.push(step.path());
         }
-        self.delete_version(tx, bucket, &key, id_of(row), false)?;
-        raise(&mut step.counts.removed_versions, true);
-        Ok(true)
     }
-
-    /// Puts back a version that existed at the time of the restore, with the tags, the ACL and the lock that it had.
-    fn restore_version(
-        &mut self,
-        tx: &mut Tx<'_>,
-        step: &mut Step<'_>,
-        found: &Found,
-        earlier: &wire::ObjectRow,
-    ) -> Result<()> {
-        let (into, Found { key, row, .. }) = (&step.restore.into, found);
-        let is_top = !std::mem::replace(&mut step.progress.has_top, true) && !row.is_marker;
-        if !into.is_empty() {
-            return if is_top {
-                self.copy_to_top(tx, step, found, earlier).map(|()| step.count_object(row))
-            } else {
-                Ok(())
-            };
-        }
-        let bucket = self.bucket_for(tx, step, row.named || row.is_marker)?;
-        if is_top && step.progress.is_newer {
-            step.counts.newer_keys = step.counts.newer_keys.saturating_sub(1);
-            let path = step.path();
-            step.counts.newer_examples.retain(|example| *example != path);
-        }
-        // An earlier restore or undelete may have copied the top already. An older version with the same content does not count,
-        // since the versions between the two return above it.
-        let is_copy = |it: &wire::ObjectRow| it.version > row.version && copy_of(it) == copy_of(earlier);
-        let is_current = |tx: &Tx<'_>| {
-            let latest = ObjectEntry::read(tx, bucket, key)?.row;
-            Ok::<_, StorageError>(latest.is_some_and(|it| it.version == row.version || is_copy(&it)))
-        };
-        let was_current = is_top && is_current(tx)?;
-        if was_current && found.table == t::DELETED && !row.named && !step.restore.removes_newer {
+    if step.restore.removes_newer {
+        if remove_version(state, tx, step, bucket, &row)? {
             return Ok(());
         }
-        let is_back = found.table == t::DELETED && self.put_back(tx, step, bucket, found, earlier, is_top)?;
-        if is_back || found.table != t::DELETED {
-            self.restore_properties(tx, step, bucket, found, earlier)?;
+        raise(&mut step.counts.locks_kept, true);
+        if ObjectEntry::read(tx, bucket, key)?.version() == Some(row.version) {
+            // A delete marker hides the locked version.
+            state.delete_version(tx, bucket, key, 0, false)?;
         }
-        if !is_top {
-            raise(&mut step.counts.older_versions, is_back);
-            return Ok(());
-        }
-        if !was_current {
-            self.remove_newer_markers(tx, step, bucket)?;
-            if !is_current(tx)? {
-                self.copy_to_top(tx, step, found, earlier)?;
-            }
-        }
-        if is_back || !was_current || found.table == t::VERSIONS && step.restore.removes_newer {
-            step.count_object(row);
-        }
-        Ok(())
     }
+    step.keep(&row);
+    Ok(())
+}
 
-    /// Moves a deleted version into its bucket. Returns false if a `null` version that stays takes its place.
-    fn put_back(
-        &mut self,
-        tx: &mut Tx<'_>,
-        step: &mut Step<'_>,
-        bucket: BucketId,
-        found: &Found,
-        earlier: &wire::ObjectRow,
-        is_top: bool,
-    ) -> Result<bool> {
-        let Found { key, row, .. } = found;
-        if !row.named
-            && let Some(other) = find_version(&tx.view(), bucket, key, NULL_VERSION)?
-            && !((is_top || step.restore.removes_newer) && self.remove_version(tx, step, bucket, &other)?)
-        {
+/// Deletes a version of the present key, unless its lock prevents that. Returns whether it is deleted.
+fn remove_version(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+    bucket: BucketId,
+    row: &wire::ObjectRow,
+) -> Result<bool> {
+    let key = step.progress.key.clone();
+    if state.release(row, false).is_err() {
+        let unlocked = with(row, None, restored_lock(state, None, row.lock(), step.restore.unlocks));
+        if state.release(&unlocked, false).is_err() {
             return Ok(false);
         }
-        let place = self.deleted_key(bucket, key, row.version)?;
-        self.take_deleted(tx, &step.restore.tenant, place, row);
-        self.remember_version(tx, bucket, key, row)?;
-        name_bucket(self, tx, bucket, &row.extents)?;
-        // A later lock that has ended must not give the bucket object lock.
-        let drops_lock = self.level() >= proto::Level::SOUND_RESTORES
-            && earlier.lock() == wire::Lock::default()
-            && row.lock() != wire::Lock::default()
-            && self.release(row, false).is_ok();
-        raise(&mut step.counts.locks, drops_lock);
-        let row = if drops_lock { with(row, None, None) } else { row.clone() };
-        self.insert_version(tx, bucket, key, &wire::ObjectRow { deleted_ms: 0, left_ms: 0, ..row })
-            .map(|()| true)
+        state.change_version(tx, bucket, &key, row, &unlocked)?;
+        raise(&mut step.counts.unlocked, true);
     }
+    state.delete_version(tx, bucket, &key, id_of(row), false)?;
+    raise(&mut step.counts.removed_versions, true);
+    Ok(true)
+}
 
-    fn restore_properties(
-        &mut self,
-        tx: &mut Tx<'_>,
-        step: &mut Step<'_>,
-        bucket: BucketId,
-        found: &Found,
-        earlier: &wire::ObjectRow,
-    ) -> Result<()> {
-        let changed = if earlier.s3 == found.row.s3 { None } else { live(tx, bucket, &found.key, earlier)? };
-        let Some(row) = changed else {
-            step.keep(earlier);
-            return Ok(());
-        };
-        let then = earlier.s3.clone().unwrap_or_default();
-        let lock = self.restored_lock(then.lock, row.lock(), step.restore.unlocks);
-        let now = row.s3.clone().unwrap_or_default();
-        raise(&mut step.counts.tags, then.tags != now.tags);
-        raise(&mut step.counts.acls, then.is_public != now.is_public);
-        let restored = with(&with_access(&row, then.is_public), Some(then.tags), lock);
-        raise(&mut step.counts.locks, restored.lock() != row.lock());
-        raise(&mut step.counts.unlocked, lock != self.restored_lock(then.lock, row.lock(), false));
-        raise(&mut step.counts.locks_kept, lock != then.lock);
-        step.keep(&restored);
-        self.change_version(tx, bucket, &found.key, &row, &restored)
-    }
-
-    /// The earlier lock of a version, but with those parts of its present lock that the restore may not weaken.
-    fn restored_lock(&self, then: Option<wire::Lock>, now: wire::Lock, unlocks: bool) -> Option<wire::Lock> {
-        let mut lock = then.unwrap_or_default();
-        let earlier = lock.retention.unwrap_or_default();
-        if let Some(present) = now.retention_at(self.retention_time())
-            && (earlier.mode < present.mode || earlier.until_ms < present.until_ms)
-            && (present.mode() == LockMode::Compliance || !unlocks)
-        {
-            lock.retention = Some(present);
-        }
-        if now.hold() == Hold::SetByOperator || now.is_held() && !lock.is_held() && !unlocks {
-            lock.hold = now.hold;
-        }
-        (then.is_some() || lock != wire::Lock::default()).then_some(lock)
-    }
-
-    fn remove_newer_markers(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, bucket: BucketId) -> Result<()> {
-        let (key, top) = (step.progress.key.clone(), step.progress.version);
-        for _ in 0..MARKERS_MAX {
-            if ObjectEntry::read(tx, bucket, &key)?.row.is_some() {
-                break;
-            }
-            let Some(marker) = newest_older(&tx.view(), bucket, &key)?.filter(|row| row.version > top) else {
-                break;
-            };
-            self.delete_version(tx, bucket, &key, id_of(&marker), false)?;
-            raise(&mut step.counts.removed_versions, marker.version != tx.version.0);
-        }
-        Ok(())
-    }
-
-    /// Makes a copy of the top the current version in the target of the restore. The copy has no lock.
-    fn copy_to_top(
-        &mut self,
-        tx: &mut Tx<'_>,
-        step: &mut Step<'_>,
-        found: &Found,
-        earlier: &wire::ObjectRow,
-    ) -> Result<()> {
-        let (tenant, name, key) = (&step.restore.tenant, &step.progress.bucket, &found.key);
-        let target = self.bucket_for(tx, step, false)?;
-        if step.keeps_quota {
-            self.check_quota(target, Usage::object(earlier.size), || Ok(Usage::default()))?;
-        }
-        let (version, modified_ms) = (tx.version.0, tx.now.as_millis());
-        let mut copy = wire::ObjectRow { version, modified_ms, extents: Vec::new(), ..copy_of(earlier) };
-        let source = self.bucket(tenant, name).ok().map(|row| BucketId(row.id));
-        if let Some(source) = source
-            && let Some(mut row) = live(tx, source, key, earlier)?
-        {
-            Self::share(tx, &mut row, &mut copy)?;
-            rewrite_version(tx, source, key, &row)?;
+/// Puts back a version that existed at the time of the restore, with the tags, the ACL and the lock that it had.
+fn restore_version(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+    found: &Found,
+    earlier: &wire::ObjectRow,
+) -> Result<()> {
+    let (into, Found { key, row, .. }) = (&step.restore.into, found);
+    let is_top = !std::mem::replace(&mut step.progress.has_top, true) && !row.is_marker;
+    if !into.is_empty() {
+        return if is_top {
+            copy_to_top(state, tx, step, found, earlier).map(|()| step.count_object(row))
         } else {
-            let mut row = found.row.clone();
-            Self::share(tx, &mut row, &mut copy)?;
-            tx.put(t::DELETED, t::deleted_key(tenant, name, key, row.version), &row);
-        }
-        step.progress.has_named |= self.versioning(target) == wire::Versioning::Enabled;
-        let present = ObjectEntry::read(tx, target, key)?;
-        self.place_as_it_is(tx, target, key, present, copy).map(drop)
+            Ok(())
+        };
     }
+    let bucket = bucket_for(state, tx, step, row.named || row.is_marker)?;
+    if is_top && step.progress.is_newer {
+        step.counts.newer_keys = step.counts.newer_keys.saturating_sub(1);
+        let path = step.path();
+        step.counts.newer_examples.retain(|example| *example != path);
+    }
+    // An earlier restore or undelete may have copied the top already. An older version with the same content does not count,
+    // since the versions between the two return above it.
+    let is_copy = |it: &wire::ObjectRow| it.version > row.version && copy_of(it) == copy_of(earlier);
+    let is_current = |tx: &Tx<'_>| {
+        let latest = ObjectEntry::read(tx, bucket, key)?.row;
+        Ok::<_, StorageError>(latest.is_some_and(|it| it.version == row.version || is_copy(&it)))
+    };
+    let was_current = is_top && is_current(tx)?;
+    if was_current && found.table == t::DELETED && !row.named && !step.restore.removes_newer {
+        return Ok(());
+    }
+    let is_back = found.table == t::DELETED && put_back(state, tx, step, bucket, found, earlier, is_top)?;
+    if is_back || found.table != t::DELETED {
+        restore_properties(state, tx, step, bucket, found, earlier)?;
+    }
+    if !is_top {
+        raise(&mut step.counts.older_versions, is_back);
+        return Ok(());
+    }
+    if !was_current {
+        remove_newer_markers(state, tx, step, bucket)?;
+        if !is_current(tx)? {
+            copy_to_top(state, tx, step, found, earlier)?;
+        }
+    }
+    if is_back || !was_current || found.table == t::VERSIONS && step.restore.removes_newer {
+        step.count_object(row);
+    }
+    Ok(())
+}
+
+/// Moves a deleted version into its bucket. Returns false if a `null` version that stays takes its place.
+fn put_back(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+    bucket: BucketId,
+    found: &Found,
+    earlier: &wire::ObjectRow,
+    is_top: bool,
+) -> Result<bool> {
+    let Found { key, row, .. } = found;
+    if !row.named
+        && let Some(other) = find_version(&tx.view(), bucket, key, NULL_VERSION)?
+        && !((is_top || step.restore.removes_newer) && remove_version(state, tx, step, bucket, &other)?)
+    {
+        return Ok(false);
+    }
+    let place = state.deleted_key(bucket, key, row.version)?;
+    state.take_deleted(tx, &step.restore.tenant, place, row);
+    state.remember_version(tx, bucket, key, row)?;
+    name_bucket(state, tx, bucket, &row.extents)?;
+    // A later lock that has ended must not give the bucket object lock.
+    let drops_lock = state.level() >= proto::Level::SOUND_RESTORES
+        && earlier.lock() == wire::Lock::default()
+        && row.lock() != wire::Lock::default()
+        && state.release(row, false).is_ok();
+    raise(&mut step.counts.locks, drops_lock);
+    let row = if drops_lock { with(row, None, None) } else { row.clone() };
+    state
+        .insert_version(tx, bucket, key, &wire::ObjectRow { deleted_ms: 0, left_ms: 0, ..row })
+        .map(|()| true)
+}
+
+fn restore_properties(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+    bucket: BucketId,
+    found: &Found,
+    earlier: &wire::ObjectRow,
+) -> Result<()> {
+    let changed = if earlier.s3 == found.row.s3 { None } else { live(tx, bucket, &found.key, earlier)? };
+    let Some(row) = changed else {
+        step.keep(earlier);
+        return Ok(());
+    };
+    let then = earlier.s3.clone().unwrap_or_default();
+    let lock = restored_lock(state, then.lock, row.lock(), step.restore.unlocks);
+    let now = row.s3.clone().unwrap_or_default();
+    raise(&mut step.counts.tags, then.tags != now.tags);
+    raise(&mut step.counts.acls, then.is_public != now.is_public);
+    let restored = with(&with_access(&row, then.is_public), Some(then.tags), lock);
+    raise(&mut step.counts.locks, restored.lock() != row.lock());
+    raise(&mut step.counts.unlocked, lock != restored_lock(state, then.lock, row.lock(), false));
+    raise(&mut step.counts.locks_kept, lock != then.lock);
+    step.keep(&restored);
+    state.change_version(tx, bucket, &found.key, &row, &restored)
+}
+
+/// The earlier lock of a version, but with those parts of its present lock that the restore may not weaken.
+fn restored_lock(
+    state: &GuardLayer,
+    then: Option<wire::Lock>,
+    now: wire::Lock,
+    unlocks: bool,
+) -> Option<wire::Lock> {
+    let mut lock = then.unwrap_or_default();
+    let earlier = lock.retention.unwrap_or_default();
+    if let Some(present) = now.retention_at(state.retention_time())
+        && (earlier.mode < present.mode || earlier.until_ms < present.until_ms)
+        && (present.mode() == LockMode::Compliance || !unlocks)
+    {
+        lock.retention = Some(present);
+    }
+    if now.hold() == Hold::SetByOperator || now.is_held() && !lock.is_held() && !unlocks {
+        lock.hold = now.hold;
+    }
+    (then.is_some() || lock != wire::Lock::default()).then_some(lock)
+}
+
+fn remove_newer_markers(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+    bucket: BucketId,
+) -> Result<()> {
+    let (key, top) = (step.progress.key.clone(), step.progress.version);
+    for _ in 0..MARKERS_MAX {
+        if ObjectEntry::read(tx, bucket, &key)?.row.is_some() {
+            break;
+        }
+        let Some(marker) = newest_older(&tx.view(), bucket, &key)?.filter(|row| row.version > top) else {
+            break;
+        };
+        state.delete_version(tx, bucket, &key, id_of(&marker), false)?;
+        raise(&mut step.counts.removed_versions, marker.version != tx.version.0);
+    }
+    Ok(())
+}
+
+/// Makes a copy of the top the current version in the target of the restore. The copy has no lock.
+fn copy_to_top(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+    found: &Found,
+    earlier: &wire::ObjectRow,
+) -> Result<()> {
+    let (tenant, name, key) = (&step.restore.tenant, &step.progress.bucket, &found.key);
+    let target = bucket_for(state, tx, step, false)?;
+    if step.keeps_quota {
+        state.check_quota(target, Usage::object(earlier.size), || Ok(Usage::default()))?;
+    }
+    let (version, modified_ms) = (tx.version.0, tx.now.as_millis());
+    let mut copy = wire::ObjectRow { version, modified_ms, extents: Vec::new(), ..copy_of(earlier) };
+    let source = state.bucket(tenant, name).ok().map(|row| BucketId(row.id));
+    if let Some(source) = source
+        && let Some(mut row) = live(tx, source, key, earlier)?
+    {
+        share(tx, &mut row, &mut copy)?;
+        rewrite_version(tx, source, key, &row)?;
+    } else {
+        let mut row = found.row.clone();
+        share(tx, &mut row, &mut copy)?;
+        tx.put(t::DELETED, t::deleted_key(tenant, name, key, row.version), &row);
+    }
+    step.progress.has_named |= state.versioning(target) == wire::Versioning::Enabled;
+    let present = ObjectEntry::read(tx, target, key)?;
+    state.place_as_it_is(tx, target, key, present, copy).map(drop)
 }
 
 impl Step<'_> {
@@ -399,7 +407,7 @@ fn has_history(tx: &Tx<'_>, step: &Step<'_>, found: &[Found]) -> Result<bool, St
 
 /// The row of an extent names the bucket of its object, and a bucket that was made anew has another id.
 fn name_bucket(
-    state: &MetaState,
+    state: &GuardLayer,
     tx: &mut Tx<'_>,
     bucket: BucketId,
     extents: &[wire::ExtentRef],

@@ -8,10 +8,10 @@ use proto::{DiskId, NodeId, TaskId, wire};
 use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
-use crate::MetaState;
 use crate::db::error::{Error, Result, invalid};
 use crate::db::parse::{next_id, shortened};
 use crate::db::tx::Tx;
+use crate::map::MapLayer;
 use crate::map::tasks::{ExistingTask, Scope, describe};
 
 /// Tasks that run or are paused at once.
@@ -67,7 +67,7 @@ impl Leave {
     }
 }
 
-impl MetaState {
+impl MapLayer {
     /// The goal that a request stands for, and the task that exists for it.
     ///
     /// # Errors
@@ -186,13 +186,8 @@ impl MetaState {
         }
     }
 
-    pub(crate) fn begin_task(&mut self, tx: &mut Tx<'_>, begin: wire::BeginTask) -> Result<Outcome> {
-        if begin.dry_run {
-            return Err(invalid("a dry run changes nothing: it is no command"));
-        }
-        if begin.kind().is_deletion() {
-            return self.begin_deletion(tx, &begin);
-        }
+    /// Begins a task that works on disks, or answers with the task that does this work already.
+    pub(crate) fn begin_disk_task(&mut self, tx: &mut Tx<'_>, begin: wire::BeginTask) -> Result<Outcome> {
         let (goal, found) = self.find_goal(&begin)?;
         let task = match found {
             ExistingTask::Runs(task) => self.tasks.known(task)?.clone(),
@@ -206,7 +201,7 @@ impl MetaState {
     pub(crate) fn fail_disk(&mut self, tx: &mut Tx<'_>, fail: wire::FailDisk) -> Result<Outcome> {
         let kind = TaskKind::FailDisk.into();
         let begin = wire::BeginTask { kind, disk: fail.disk, reason: fail.reason, ..Default::default() };
-        self.begin_task(tx, begin)
+        self.begin_disk_task(tx, begin)
     }
 
     fn take_over(

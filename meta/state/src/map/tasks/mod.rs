@@ -10,17 +10,17 @@ pub mod scrub;
 
 use std::collections::BTreeMap;
 
-use env::{KvRead, StorageError};
+use env::StorageError;
 use placement::{AdminState, Disk, Health, REASON_BYTES_MAX, Slot};
 use proto::{DiskId, GroupId, NodeId, TaskId, wire};
 use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
-use crate::MetaState;
 use crate::db::error::{Result, corrupt, invalid};
 use crate::db::parse::shortened;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::map::MapLayer;
 
 /// Finished tasks that are kept for operators.
 const ENDED_MAX: usize = 100;
@@ -146,7 +146,7 @@ pub fn describe(task: &wire::Task) -> String {
     format!("task {} ({what})", task.id)
 }
 
-impl MetaState {
+impl MapLayer {
     /// The tasks of operators and of the cluster itself.
     pub fn tasks(&self) -> &Tasks {
         &self.tasks
@@ -238,12 +238,16 @@ impl MetaState {
         Ok(Outcome::Task(task))
     }
 
-    /// Ends a task that has no work left. The leader has found that, and this function checks it again.
-    pub(crate) fn end_task(&mut self, tx: &mut Tx<'_>, end: wire::EndTask) -> Result<Outcome> {
-        let task = self.tasks.rows.get(&end.id).filter(|task| task.is_active());
-        let Some(task) = task.cloned() else { return Ok(Outcome::Done(true)) };
+    /// Ends an active task as the leader asks. `is_finished` says whether the state shows that no work is left.
+    pub(crate) fn close_task(
+        &mut self,
+        tx: &mut Tx<'_>,
+        task: wire::Task,
+        end: &wire::EndTask,
+        is_finished: bool,
+    ) -> Result<Outcome> {
         let state = match end.state() {
-            TaskState::Done if self.is_finished(&task) || self.may_end_recode(&task) => TaskState::Done,
+            TaskState::Done if is_finished => TaskState::Done,
             TaskState::Done => return Err(invalid(format!("{} is not done", describe(&task)))),
             TaskState::Failed if task.kind() == TaskKind::Rebalance => TaskState::Failed,
             _ => return Err(invalid(format!("{} cannot end so", describe(&task)))),

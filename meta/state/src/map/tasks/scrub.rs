@@ -8,12 +8,12 @@ use proto::{DiskId, wire};
 use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
-use crate::MetaState;
 use crate::db::error::{Result, invalid};
 use crate::db::tx::Tx;
+use crate::map::MapLayer;
 use crate::map::tasks::{ExistingTask, Scope, describe};
 
-impl MetaState {
+impl MapLayer {
     /// The disks of a scope that have a slot to read.
     pub fn disks_to_read(&self, scope: Scope) -> impl Iterator<Item = &Disk> {
         let disks = self.map.disks().values().filter(move |disk| scope.covers(disk));

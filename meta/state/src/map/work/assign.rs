@@ -10,14 +10,13 @@ use placement::{Group, Health, Slot, SlotState, slot_bit};
 use proto::limits::{WAITING_MAX, WORK_PAGE_MAX};
 use proto::{DiskId, GroupId, NodeId, SlotIndex, wire};
 
-use crate::MetaState;
 use crate::db::error::{Result, corrupt};
 use crate::db::pages::page_limit;
 use crate::db::tables as t;
 use crate::db::tx::{decode, row};
 use crate::map::moves::to_placement_with_kept;
 use crate::map::work::batching::Batching;
-use crate::map::{known_node, wrong_map};
+use crate::map::{MapLayer, known_node, wrong_map};
 
 /// Rows of one group that one search reads. The limit keeps a group whose work is for other nodes from delaying the other groups.
 /// The next search continues behind these rows.
@@ -41,7 +40,7 @@ impl Cursors {
         self.0.is_empty()
     }
 
-    fn forget_done(&mut self, state: &MetaState) {
+    fn forget_done(&mut self, state: &MapLayer) {
         let drops = |disk, group| state.work().drops(disk).any(|(other, _)| other == group);
         self.0.retain(|(table, disk, group), _| match *table {
             t::GARBAGE => drops(*disk, *group),
@@ -51,7 +50,7 @@ impl Cursors {
 }
 
 /// Whether [`assign_work`] may have work for the node, by the data in memory. The answer may be yes for work that has to wait.
-pub fn has_work(state: &MetaState, node: NodeId) -> bool {
+pub fn has_work(state: &MapLayer, node: NodeId) -> bool {
     let mut disks = working_disks(state, node);
     disks.any(|disk| state.work().has_any(disk))
 }
@@ -71,7 +70,7 @@ pub fn has_work(state: &MetaState, node: NodeId) -> bool {
 ///
 /// `StaleNode` when there is no such node; those of the store.
 pub fn assign_work(
-    state: &MetaState,
+    state: &MapLayer,
     kv: &dyn KvRead,
     request: &wire::TakeWork,
     cursors: &mut Cursors,
@@ -112,7 +111,7 @@ pub fn assign_work(
 }
 
 /// The node's disks that have work, those with the least work first.
-fn least_first(state: &MetaState, node: NodeId, amount: impl Fn(DiskId) -> u64) -> Vec<DiskId> {
+fn least_first(state: &MapLayer, node: NodeId, amount: impl Fn(DiskId) -> u64) -> Vec<DiskId> {
     let amounts = working_disks(state, node).map(|disk| (amount(disk), disk));
     let mut disks: Vec<(u64, DiskId)> = amounts.filter(|(amount, _)| *amount > 0).collect();
     disks.sort_unstable();
@@ -139,13 +138,13 @@ fn share_out<T>(
 }
 
 /// The node's disks that can work. The node itself is up, since it sent the request, but a failed disk cannot work.
-fn working_disks(state: &MetaState, node: NodeId) -> impl Iterator<Item = DiskId> {
+fn working_disks(state: &MapLayer, node: NodeId) -> impl Iterator<Item = DiskId> {
     state.map().disks_of(node).filter(|disk| disk.health != Health::Down).map(|disk| disk.id)
 }
 
 /// Adds the fills that have enough sources to `fills`. Returns those that have not.
 fn take_fills(
-    state: &MetaState,
+    state: &MapLayer,
     kv: &dyn KvRead,
     disk: DiskId,
     limit: usize,
@@ -203,7 +202,7 @@ fn take_fills(
 
 /// The number of further slots that the group may lose now. Slots that only single extents miss are not counted as lost. `None`
 /// when the group cannot be read.
-pub fn spare(state: &MetaState, group: &Group) -> Option<usize> {
+pub fn spare(state: &MapLayer, group: &Group) -> Option<usize> {
     let profile = state.map().profiles().get(&group.profile)?;
     let readable = readable(state, group);
     let count = usize::try_from(readable.count_ones()).unwrap_or_default();
@@ -216,7 +215,7 @@ pub fn spare(state: &MetaState, group: &Group) -> Option<usize> {
 
 /// Slots whose shards can be read now, apart from shards that are recorded as missing. For a slot that moves, the source has the
 /// shards from before the move, and only the new disk has later ones. So both disks have to be up.
-pub(crate) fn readable(state: &MetaState, group: &Group) -> u32 {
+pub(crate) fn readable(state: &MapLayer, group: &Group) -> u32 {
     let up = |disk: DiskId| state.map().disk_health(disk) != Health::Down;
     let has_all = |slot: &Slot| match slot.state {
         SlotState::Whole => up(slot.disk),
@@ -231,7 +230,7 @@ pub(crate) fn readable(state: &MetaState, group: &Group) -> u32 {
 /// # Errors
 ///
 /// Those of the store.
-pub fn can_be_made(state: &MetaState, kv: &dyn KvRead, group: &Group) -> Result<bool, StorageError> {
+pub fn can_be_made(state: &MapLayer, kv: &dyn KvRead, group: &Group) -> Result<bool, StorageError> {
     let Some(profile) = state.map().profiles().get(&group.profile) else { return Ok(false) };
     let readable = readable(state, group);
     let missing = group.indexed_slots().filter(|(_, slot)| state.work().misses(slot.disk, group.id));
@@ -245,7 +244,7 @@ pub fn can_be_made(state: &MetaState, kv: &dyn KvRead, group: &Group) -> Result<
 /// Whether an extent misses the slot and cannot be reconstructed from the slots that are in reach. Then a former disk may have
 /// the last copy of its shard. The answer is also yes when there are too many extents to check.
 pub(crate) fn misses_for_good(
-    state: &MetaState,
+    state: &MapLayer,
     kv: &dyn KvRead,
     group: &Group,
     index: SlotIndex,
@@ -265,7 +264,7 @@ pub(crate) fn misses_for_good(
 }
 
 fn take_rebuilds(
-    state: &MetaState,
+    state: &MapLayer,
     kv: &dyn KvRead,
     disk: DiskId,
     limit: usize,
@@ -300,7 +299,7 @@ fn take_rebuilds(
 }
 
 fn take_drops(
-    state: &MetaState,
+    state: &MapLayer,
     kv: &dyn KvRead,
     disk: DiskId,
     groups: impl Iterator<Item = (GroupId, u64)>,
@@ -339,7 +338,7 @@ fn take_drops(
     Ok(())
 }
 
-fn group_of(state: &MetaState, group: GroupId) -> Result<&Group, StorageError> {
+fn group_of(state: &MapLayer, group: GroupId) -> Result<&Group, StorageError> {
     state.map().groups().get(&group).ok_or_else(|| corrupt(format!("group {group} is unknown")))
 }
 

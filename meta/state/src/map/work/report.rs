@@ -11,10 +11,10 @@ use proto::limits::WORK_PAGE_MAX;
 use proto::{DiskId, Epoch, ExtentId, GroupId, NodeId, SlotIndex, wire};
 use wire::outcome::Outcome;
 
-use crate::MetaState;
 use crate::db::error::{Error, Result, broken, invalid};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::map::MapLayer;
 use crate::map::work::assign::{can_be_made, misses_for_good};
 
 /// Most items of one report, of all kinds together.
@@ -29,7 +29,7 @@ struct Item {
     epoch: Epoch,
 }
 
-impl MetaState {
+impl MapLayer {
     pub(crate) fn report_work(&mut self, tx: &mut Tx<'_>, report: wire::ReportWork) -> Result<Outcome> {
         let items = [
             report.dropped.len(),

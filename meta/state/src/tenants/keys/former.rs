@@ -3,11 +3,11 @@
 use proto::wire::{ObjectRow, TenantKeys};
 use proto::{BucketId, Level};
 
-use crate::MetaState;
 use crate::db::error::Result;
 use crate::db::tx::Tx;
+use crate::tenants::TenantLayer;
 
-impl MetaState {
+impl TenantLayer {
     /// Resets the settings of a tenant that is removed. Its keys stay, since its deleted versions can come back.
     pub(crate) fn leave_tombstone(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
         let row = self.keys_of(tenant);

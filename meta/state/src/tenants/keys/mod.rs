@@ -1,17 +1,12 @@
 //! The wrapped keys of tenants, from level 3 on. `docs/encryption.md` describes them for operators.
 //!
-//! A server has no sealing key, so it cannot tell a wrap from garbage. Therefore plain commands only add keys and wraps. Only
-//! signed changes remove them: the retirement of sealing keys, and the erasure of a tenant.
+//! This module keeps the keys, since each new version is checked against them. The commands that add, rotate and erase them are a
+//! [feature](crate::features::keys).
 //!
 //! | module | subject |
 //! | --- | --- |
-//! | `rotation` | the current sealing key, rewraps, and the retirement of earlier keys |
-//! | `erasure` | the removal of a tenant's keys, and its undoing |
-//! | `former` | the keys of a removed tenant |
 //! | `objects` | required encryption, and the keys that new objects name |
-//! | `copies` | the keys in a vault, and after its take-over |
-//! | `successor` | a snapshot loses no key without signatures |
-//! | [`queries`], [`census`] | the keys, and the objects that need them |
+//! | `former` | the keys of a removed tenant |
 
 mod former;
 mod objects;
@@ -25,11 +20,11 @@ use proto::limits::{RETIRED_KEYS_MAX, TENANT_KEYS_MAX, WRAPS_MAX};
 use proto::wire::{self, TenantKey, TenantKeys};
 use proto::{ErrorCode, Level};
 
-use crate::MetaState;
 use crate::db::error::{Error, Result, invalid, refuse};
 use crate::db::invariant::Invariant;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, for_each_row, row};
+use crate::tenants::TenantLayer;
 
 /// Longest wrap of a tenant key.
 const WRAP_BYTES_MAX: usize = 128;
@@ -80,7 +75,12 @@ impl Keys {
     }
 }
 
-impl MetaState {
+impl TenantLayer {
+    /// The table `keys`.
+    pub(crate) fn key_rows(&self) -> &Keys {
+        &self.keys
+    }
+
     /// The cluster's settings of encryption.
     pub fn sealing(&self) -> &wire::Sealing {
         &self.keys.sealing
@@ -111,6 +111,24 @@ impl MetaState {
             tx.delete(t::KEYS, Kind::Tenant.key(&row.tenant));
         }
         Ok(())
+    }
+
+    /// Stores the wraps that have survived a retirement, as proof for snapshots. An earlier proof goes when none of its wraps is among
+    /// the `present` ones any more.
+    pub(crate) fn remember_retirement(
+        &mut self,
+        tx: &mut Tx<'_>,
+        digest: &Bytes,
+        wraps: wire::SurvivingWraps,
+        present: &BTreeSet<Bytes>,
+    ) {
+        tx.put(t::KEYS, Kind::Retirement.key(digest), &wraps);
+        self.keys.retirements.insert(digest.clone(), wraps);
+        let is_outdated =
+            |wraps: &wire::SurvivingWraps| !wraps.hashes.iter().any(|hash| present.contains(hash));
+        for (digest, _) in self.keys.retirements.extract_if(.., |_, wraps| is_outdated(wraps)) {
+            tx.delete(t::KEYS, Kind::Retirement.key(digest));
+        }
     }
 
     /// A take-over orders the settings by their time, so the time rises with each change.

@@ -4,11 +4,11 @@ use proto::wire::outcome::Outcome;
 use proto::{ErrorCode, wire};
 
 use super::erased;
-use crate::MetaState;
 use crate::db::error::{Result, refuse};
 use crate::db::tx::Tx;
+use crate::tenants::TenantLayer;
 
-impl MetaState {
+impl TenantLayer {
     pub(crate) fn require_encryption(
         &mut self,
         tx: &mut Tx<'_>,

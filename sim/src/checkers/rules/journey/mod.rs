@@ -513,7 +513,7 @@ impl<'a> Journey<'a> {
     /// Checks that a daemon would refuse exactly the revoked certificates, and replaces them.
     fn renew_certificates(&mut self) -> Checked {
         let (trust, machine) = (Trust::default(), &self.replica.machine);
-        let revoked = Vec::from_iter(machine.revoked().map(Serial::to_wire));
+        let revoked = Vec::from_iter(machine.revoked().iter().map(Serial::to_wire));
         trust.learn(&message!(ClusterInfoReply {
             revoked,
             revoked_holders: machine.protection().revoked_holders.clone()
