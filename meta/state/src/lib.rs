@@ -81,6 +81,8 @@ pub mod versions;
 #[cfg(test)]
 extern crate self as state;
 #[cfg(test)]
+mod layers;
+#[cfg(test)]
 pub(crate) mod tests;
 
 pub use apply::subject::Subject;
