@@ -11,7 +11,8 @@ use crate::error::{Error, PutError};
 use crate::object::{Precondition, Receipt};
 use crate::options::PutOptions;
 use crate::put::Put;
-use crate::put::parts::{Parts, Span};
+use crate::put::parts::Parts;
+use crate::put::span::Span;
 use crate::source::Source;
 
 /// An open upload, with the bytes that it had when it was looked up. Dropping this value leaves the upload open.

@@ -11,9 +11,10 @@ use codec::SlotMask;
 use env::{Clock, Env};
 use proto::wire::Health;
 
+use super::Put;
 use super::choice::bad_slots;
+use super::lease::Size;
 use super::progress::Awaited;
-use super::{Put, Size};
 use crate::group::{Group, SlotPlace};
 use crate::leases::WriteLease;
 use crate::suspects::OVERDUE_AFTER;

@@ -7,19 +7,18 @@
 //! A part ends at the end of a stripe. The shards of the first part were written before the upload existed, so the id of the upload
 //! [names their put](CommandId::of_long_put). A salvage relies on both facts.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
-use codec::join_checksums;
-use env::{Clock, Env, Monotonic, Spawn, Task};
-use proto::limits::{GRANT_MS, PARTS_MAX, SILENT_PUT_MS, UPLOAD_MS};
+use env::{Clock, Env, Monotonic};
+use proto::limits::{GRANT_MS, PARTS_MAX, UPLOAD_MS};
 use proto::prost::Message;
 use proto::{CommandId, ErrorCode, ExtentId, Level, Timestamp, Version, wire};
 
 use super::back_references::ObjectFacts;
 use super::extent::slots_missing;
+use super::owner::Owner;
+use super::span::Span;
 use super::{Body, Put, commit_error};
 use crate::error::{Error, PutError};
 use crate::object::Receipt;
@@ -32,14 +31,7 @@ pub(crate) const PART_TIME: Duration = Duration::from_mins(2);
 const FIRST_STALL: Duration = Duration::from_secs(1);
 /// The end of the first part if an upload might be refused where a single commit would not.
 const LAST_MOMENT: Duration = Duration::from_mins(45);
-/// The time for an abort. If it fails, the leader aborts the upload when it has been silent for hours.
-const ABORT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time between two attempts to abort the upload of a frozen tenant.
-const FROZEN_ABORT_EVERY: Duration = Duration::from_secs(30);
-/// The time between two signs of life. A source may be so slow that it gives no stripe for hours.
-const SIGN_OF_LIFE_EVERY: Duration = Duration::from_mins(30);
 
-const _: () = assert!(4 * SIGN_OF_LIFE_EVERY.as_millis() < SILENT_PUT_MS as u128);
 const _: () = assert!(LAST_MOMENT.as_millis() < GRANT_MS as u128);
 const _: () = assert!(PART_TIME.as_millis() * PARTS_MAX as u128 > UPLOAD_MS as u128);
 
@@ -64,102 +56,6 @@ impl Due {
     pub(super) fn patience(self, now: Monotonic) -> Option<Duration> {
         Some(self.at?.since(now).min(self.stall.unwrap_or(Duration::MAX)))
     }
-}
-
-/// The length and the CRC-32C of consecutive bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Span {
-    pub(crate) bytes: u64,
-    pub(crate) crc32c: u32,
-}
-
-impl Span {
-    pub(crate) fn followed_by(self, next: Self) -> Self {
-        Self { bytes: self.bytes + next.bytes, crc32c: join_checksums(self.crc32c, next.crc32c, next.bytes) }
-    }
-
-    /// The bytes behind `prefix`. Joining is its own inverse.
-    fn behind(self, prefix: Self) -> Self {
-        let bytes = self.bytes - prefix.bytes;
-        Self { bytes, crc32c: join_checksums(prefix.crc32c, self.crc32c, bytes) }
-    }
-
-    /// The tag of a part of a resumable upload, which the cluster keeps in place of an MD5. A completion names the tags, so a late
-    /// commit of a crashed process cannot change the object.
-    pub(crate) fn tag(self, offset: u64) -> Bytes {
-        [&offset.to_le_bytes()[..], &self.crc32c.to_le_bytes(), &self.bytes.to_le_bytes()[..4]]
-            .concat()
-            .into()
-    }
-
-    /// The checksum in a tag.
-    pub(crate) fn checksum_in(tag: &[u8]) -> Option<u32> {
-        Some(u32::from_le_bytes(tag.get(8..12)?.try_into().ok()?))
-    }
-}
-
-/// Owns the upload of a slow put: it keeps the upload alive, and aborts it when it is dropped.
-struct Owner<E: Env> {
-    session: Arc<Session<E>>,
-    /// `None` once the upload is completed.
-    call: Option<wire::AbortUpload>,
-    signs_of_life: <E::Spawn as Spawn>::Task,
-}
-
-impl<E: Env> Owner<E> {
-    fn new(session: &Arc<Session<E>>, create: &wire::CreateUpload) -> Self {
-        let wire::CreateUpload { tenant, bucket, key, command_id: upload, .. } = create.clone();
-        let abort = wire::AbortUpload { tenant, bucket, key, upload, ..Default::default() };
-        let wire::AbortUpload { tenant, bucket, key, upload, .. } = abort.clone();
-        let sign = wire::ListParts {
-            tenant,
-            bucket,
-            key,
-            upload,
-            after: PARTS_MAX,
-            limit: 1,
-            is_sign_of_life: true,
-        };
-        let sender = session.clone();
-        let signs_of_life = session.env.spawn().spawn("sign of life", async move {
-            loop {
-                sender.env.clock().sleep(SIGN_OF_LIFE_EVERY).await;
-                if let Err(error) = sender.ask(sign.clone()).await {
-                    tracing::debug!(%error, "the upload of a put has missed a sign of life");
-                }
-            }
-        });
-        Self { session: session.clone(), call: Some(abort), signs_of_life }
-    }
-}
-
-impl<E: Env> Drop for Owner<E> {
-    fn drop(&mut self) {
-        self.signs_of_life.abort();
-        let Some(call) = self.call.take() else { return };
-        let session = self.session.clone();
-        let under_way = session.aborts.subscribe();
-        self.session.env.spawn().spawn("abort", async move {
-            let clock = session.env.clock();
-            let mut is_frozen = is_refused_by_freeze(&session, &call).await;
-            // A program that ends does not wait for a thaw.
-            drop(under_way);
-            // The put will be repeated after the thaw, and its parts would then be in the way.
-            let give_up = clock.now().after(Duration::from_millis(SILENT_PUT_MS));
-            while is_frozen && clock.now() < give_up {
-                clock.sleep(FROZEN_ABORT_EVERY).await;
-                is_frozen = is_refused_by_freeze(&session, &call).await;
-            }
-        });
-    }
-}
-
-/// Sends an abort. Any other failure leaves the upload to the leader.
-async fn is_refused_by_freeze<E: Env>(session: &Session<E>, abort: &wire::AbortUpload) -> bool {
-    let call = wire::AbortUpload { command_id: session.command_id().to_wire(), ..abort.clone() };
-    let Err(error) = session.ask_within(call, ABORT_TIMEOUT).await else { return false };
-    tracing::debug!(%error, "the upload of a put was not aborted");
-    error.code() == Some(ErrorCode::Locked)
 }
 
 /// The committed parts of a put.
@@ -374,37 +270,5 @@ fn lower(one: wire::Tolerance, other: wire::Tolerance) -> wire::Tolerance {
         disks: one.disks.min(other.disks),
         nodes: one.nodes.min(other.nodes),
         racks: one.racks.min(other.racks),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use codec::Crc32c;
-    use proptest::prelude::*;
-
-    use super::*;
-
-    fn span(bytes: &[u8]) -> Span {
-        let mut crc32c = Crc32c::new();
-        crc32c.update(bytes);
-        Span { bytes: bytes.len() as u64, crc32c: crc32c.finish() }
-    }
-
-    proptest! {
-        /// Spans are joined and cut without their bytes.
-        #[test]
-        fn spans_are_joined_and_cut(first: Vec<u8>, second: Vec<u8>) {
-            let both = span(&[&first[..], &second].concat());
-            prop_assert_eq!(span(&first).followed_by(span(&second)), both);
-            prop_assert_eq!(both.behind(span(&first)), span(&second));
-        }
-    }
-
-    /// Open uploads outlast an upgrade of their service, so a tag keeps its format.
-    #[test]
-    fn golden_tag() {
-        let tag = Span { bytes: 0x1_0000_0102, crc32c: 0xa1a2_a3a4 }.tag(0x0304);
-        assert_eq!(tag, b"\x04\x03\0\0\0\0\0\0\xa4\xa3\xa2\xa1\x02\x01\0\0"[..]);
-        assert_eq!(Span::checksum_in(&tag), Some(0xa1a2_a3a4));
     }
 }
