@@ -8,6 +8,7 @@
 mod fetch;
 mod plan;
 mod stripe;
+mod under_way;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -17,11 +18,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use codec::Crc32c;
-use env::{BackOff, Clock, Env, Monotonic, Spawn, Task};
-use futures_util::future::{BoxFuture, TryFutureExt};
+use env::{BackOff, Clock, Env, Monotonic};
+use futures_util::future::TryFutureExt;
 use proto::{BucketName, ErrorCode, Failure, ObjectKey, Remedy, TenantName, TenantTag, wire};
-use tokio::sync::{Mutex, oneshot};
-use tracing::Instrument;
+use tokio::sync::Mutex;
 
 use crate::error::{Error, GetError};
 use crate::exact::{self, Selection};
@@ -30,7 +30,8 @@ use crate::object::{ObjectInfo, S3Object, Tolerance};
 use crate::options::GetOptions;
 use crate::session::Session;
 use fetch::{Fetch, Fetched, Verified};
-use plan::{EXTENTS_ASKED, Footprint, Piece, Plan};
+use plan::{EXTENTS_ASKED, Piece, Plan};
+use under_way::{Fetching, Source, UnderWay};
 
 /// A range of at most this length in one stripe is fetched without a task, since nothing can be read ahead.
 const DIRECT_BYTES_MAX: u64 = 128 << 10;
@@ -77,33 +78,6 @@ pub struct ObjectStream<E: Env> {
     /// The last error of the front part.
     last_trouble: Option<GetError>,
     refreshes: u32,
-}
-
-/// A part that is being fetched, and its start in the object.
-struct UnderWay<E: Env> {
-    start: u64,
-    length: u64,
-    memory: Footprint,
-    source: Source<E>,
-}
-
-enum Source<E: Env> {
-    Here(Bytes),
-    Task(Fetching<E>),
-    /// The reader fetches the part itself. The mutex only keeps the stream `Sync`.
-    Direct(Mutex<BoxFuture<'static, Fetched>>),
-}
-
-/// A task that fetches a part. Dropping this value stops the task.
-struct Fetching<E: Env> {
-    task: <E::Spawn as Spawn>::Task,
-    result: oneshot::Receiver<Fetched>,
-}
-
-impl<E: Env> Drop for Fetching<E> {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }
 
 impl<E: Env> fmt::Debug for ObjectStream<E> {
@@ -497,34 +471,4 @@ async fn ask_plan<E: Env>(
     let extents_max = call.extents_max;
     let reply = session.look_up(call, timeout).await?;
     Ok(Plan::parse(reply, extents_max).map_err(Error::from)?)
-}
-
-impl<E: Env> UnderWay<E> {
-    /// Waits for the part. Dropping the future loses nothing.
-    async fn wait(&mut self) -> Fetched {
-        match &mut self.source {
-            Source::Here(bytes) => {
-                Fetched { result: Ok(vec![(bytes.clone(), Vec::new())]), is_stale: false, may_pass: false }
-            }
-            Source::Direct(fetch) => fetch.get_mut().await,
-            Source::Task(fetching) => (&mut fetching.result).await.unwrap_or_else(|_| Fetched {
-                result: Err(GetError::Damaged("the host is stopping".to_owned())),
-                is_stale: false,
-                may_pass: false,
-            }),
-        }
-    }
-}
-
-impl<E: Env> Fetching<E> {
-    fn start(fetch: Fetch<E>) -> Self {
-        let (sender, result) = oneshot::channel();
-        let env = fetch.session.env.clone();
-        let work = async move {
-            // This fails only when the stream no longer waits for the part.
-            let _ = sender.send(fetch.run().await);
-        };
-        let task = env.spawn().spawn("fetch stripe", work.in_current_span());
-        Self { task, result }
-    }
 }
