@@ -175,7 +175,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
             let timer = if !self.window.is_empty() || !room.is_terminated() {
                 self.progress.laggards_due(self.limits.timeout)
             } else if read {
-                self.limits.due.patience(now).map(|patience| now.after(patience))
+                self.limits.due.source_timeout(now).map(|patience| now.after(patience))
             } else if stripes.is_terminated() && backlog.is_empty() {
                 return self.finish(End::Source);
             } else {

@@ -72,6 +72,13 @@ struct Body {
     is_lease_kept: bool,
 }
 
+impl Body {
+    /// The length of the extents that are not committed yet.
+    fn uncommitted_bytes(&self) -> u64 {
+        self.extents.iter().map(|extent| extent.length).sum()
+    }
+}
+
 impl<'a, E: Env> Put<'a, E> {
     pub(crate) fn new(bucket: &'a Bucket<E>, key: &'a ObjectKey, options: PutOptions) -> Self {
         let session = bucket.session();

@@ -1,4 +1,8 @@
 //! The owner of a hidden upload.
+//!
+//! The parts of a hidden upload take space and count for quotas, but are useless once their put has ended. So a put that fails or
+//! is dropped aborts its upload. A process that crashes cannot do that, so the leader aborts uploads that have been silent for
+//! hours. A running put prevents this with signs of life.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +26,7 @@ const _: () = assert!(4 * SIGN_OF_LIFE_EVERY.as_millis() < SILENT_PUT_MS as u128
 pub(super) struct Owner<E: Env> {
     session: Arc<Session<E>>,
     /// `None` once the upload is completed.
-    pub(super) call: Option<wire::AbortUpload>,
+    abort: Option<wire::AbortUpload>,
     signs_of_life: <E::Spawn as Spawn>::Task,
 }
 
@@ -30,12 +34,12 @@ impl<E: Env> Owner<E> {
     pub(super) fn new(session: &Arc<Session<E>>, create: &wire::CreateUpload) -> Self {
         let wire::CreateUpload { tenant, bucket, key, command_id: upload, .. } = create.clone();
         let abort = wire::AbortUpload { tenant, bucket, key, upload, ..Default::default() };
-        let wire::AbortUpload { tenant, bucket, key, upload, .. } = abort.clone();
+        // A sign of life is a listing that begins after the last possible part, so its reply has no parts.
         let sign = wire::ListParts {
-            tenant,
-            bucket,
-            key,
-            upload,
+            tenant: abort.tenant.clone(),
+            bucket: abort.bucket.clone(),
+            key: abort.key.clone(),
+            upload: abort.upload.clone(),
             after: PARTS_MAX,
             limit: 1,
             is_sign_of_life: true,
@@ -49,32 +53,38 @@ impl<E: Env> Owner<E> {
                 }
             }
         });
-        Self { session: session.clone(), call: Some(abort), signs_of_life }
+        Self { session: session.clone(), abort: Some(abort), signs_of_life }
+    }
+
+    /// Notes that the upload has become an object, so that no abort is sent.
+    pub(super) fn note_completed(&mut self) {
+        self.abort = None;
     }
 }
 
 impl<E: Env> Drop for Owner<E> {
     fn drop(&mut self) {
         self.signs_of_life.abort();
-        let Some(call) = self.call.take() else { return };
+        let Some(abort) = self.abort.take() else { return };
         let session = self.session.clone();
+        // A program that ends waits until these receivers are dropped.
         let under_way = session.aborts.subscribe();
         self.session.env.spawn().spawn("abort", async move {
             let clock = session.env.clock();
-            let mut is_frozen = is_refused_by_freeze(&session, &call).await;
+            let mut is_frozen = is_refused_by_freeze(&session, &abort).await;
             // A program that ends does not wait for a thaw.
             drop(under_way);
-            // The put will be repeated after the thaw, and its parts would then be in the way.
-            let give_up = clock.now().after(Duration::from_millis(SILENT_PUT_MS));
-            while is_frozen && clock.now() < give_up {
+            // The put will be repeated after the thaw, and the old parts would then still count for its quota.
+            let give_up_at = clock.now().after(Duration::from_millis(SILENT_PUT_MS));
+            while is_frozen && clock.now() < give_up_at {
                 clock.sleep(FROZEN_ABORT_EVERY).await;
-                is_frozen = is_refused_by_freeze(&session, &call).await;
+                is_frozen = is_refused_by_freeze(&session, &abort).await;
             }
         });
     }
 }
 
-/// Sends an abort. Any other failure leaves the upload to the leader.
+/// Sends an abort, and returns true if a freeze of the tenant refuses it. Any other failure leaves the upload to the leader.
 async fn is_refused_by_freeze<E: Env>(session: &Session<E>, abort: &wire::AbortUpload) -> bool {
     let call = wire::AbortUpload { command_id: session.command_id().to_wire(), ..abort.clone() };
     let Err(error) = session.ask_within(call, ABORT_TIMEOUT).await else { return false };

@@ -16,7 +16,7 @@ use super::choice::{BadPlaces, Choice, choose};
 use super::detour::Detour;
 use super::extent::{End, ExtentWriter, Limits, Written};
 use super::lease::{Size, no_group};
-use super::parts::{Due, Parts};
+use super::parts::{Due, Parts, WrittenPart};
 use super::{Body, Put};
 use crate::error::PutError;
 use crate::group::Group;
@@ -74,8 +74,7 @@ impl<E: Env> Put<'_, E> {
         }
         loop {
             since = if body.extents.is_empty() { clock.now() } else { since };
-            let due =
-                parts.as_ref().map_or(Due::default(), |parts| parts.due(self.session, since, lease.level));
+            let due = parts.as_ref().map_or(Due::NEVER, |parts| parts.due(self.session, since, lease.level));
             let offered = if is_small { lease.small_groups } else { lease.groups };
             let may_restart = fruitless < RESTARTS_MAX;
             let choice = self.choose(offered, facts.geometry, &avoid, may_restart).ok_or_else(no_group)?;
@@ -107,12 +106,14 @@ impl<E: Env> Put<'_, E> {
                     let patience = if matches!(end, End::Due) {
                         Some(Duration::ZERO)
                     } else {
-                        due.patience(clock.now())
+                        due.source_timeout(clock.now())
                     };
                     if let Some((parts, patience)) = parts.as_mut().zip(patience)
                         && let Some(crc32c) = self.ends_part(&mut stripes, patience).await?
                     {
-                        Box::pin(parts.checkpoint(self, body, crc32c, (first, since))).await?;
+                        let part =
+                            WrittenPart { first_extent: first, leased_at: since, source_crc32c: crc32c };
+                        Box::pin(parts.checkpoint(self, body, part)).await?;
                         if body.extents.is_empty() {
                             parts.describe(&mut facts);
                             (begun, put_id) = (0, None);

@@ -15,7 +15,7 @@ impl Span {
         Self { bytes: self.bytes + next.bytes, crc32c: join_checksums(self.crc32c, next.crc32c, next.bytes) }
     }
 
-    /// The bytes behind `prefix`. Joining is its own inverse.
+    /// The bytes behind `prefix`. Joining two checksums ends with an XOR, so joining the prefix again removes it.
     pub(super) fn behind(self, prefix: Self) -> Self {
         let bytes = self.bytes - prefix.bytes;
         Self { bytes, crc32c: join_checksums(prefix.crc32c, self.crc32c, bytes) }
@@ -24,14 +24,17 @@ impl Span {
     /// The tag of a part of a resumable upload, which the cluster keeps in place of an MD5. A completion names the tags, so a late
     /// commit of a crashed process cannot change the object.
     pub(crate) fn tag(self, offset: u64) -> Bytes {
-        [&offset.to_le_bytes()[..], &self.crc32c.to_le_bytes(), &self.bytes.to_le_bytes()[..4]]
-            .concat()
-            .into()
+        let offset = offset.to_le_bytes();
+        let crc32c = self.crc32c.to_le_bytes();
+        // A tag has the 16 bytes of an MD5, which leaves room for only the low half of the length.
+        let length = self.bytes.to_le_bytes();
+        [&offset[..], &crc32c, &length[..4]].concat().into()
     }
 
     /// The checksum in a tag.
     pub(crate) fn checksum_in(tag: &[u8]) -> Option<u32> {
-        Some(u32::from_le_bytes(tag.get(8..12)?.try_into().ok()?))
+        let bytes = tag.get(8..12)?;
+        bytes.try_into().ok().map(u32::from_le_bytes)
     }
 }
 
