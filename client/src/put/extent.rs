@@ -22,7 +22,7 @@ use super::choice::Choice;
 use super::detour::Detour;
 use super::parts::Due;
 use super::progress::Progress;
-use super::shard::{SMALL_SHARD_BYTES, ShardDone, ShardWrite, Unsent};
+use super::shard::{Route, ShardDone, ShardWrite, Unsent};
 use crate::error::{PutError, Reasons};
 use crate::group::Group;
 use crate::leases::WriteLease;
@@ -260,11 +260,8 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
             block_crc32c,
             hint,
         };
-        // The full stripes of a large object must not wait for each other.
-        let geometry = self.group.geometry();
-        let is_full = payload.len() == geometry.shard_bytes() && (geometry.k() > 1 || stripe.0 > 0);
-        let is_small = payload.len() <= SMALL_SHARD_BYTES && !is_full;
-        ShardWrite { stripe, slot, target: place.target(), call, is_small, payload }
+        let route = Route::of(self.group.geometry(), stripe, payload.len());
+        ShardWrite { stripe, slot, target: place.target(), call, route, payload }
     }
 
     /// Releases the stripes that every slot has stored.

@@ -1,10 +1,14 @@
-//! One shard on its way to its disk.
+//! Sends one shard to its disk.
+//!
+//! Errors that pass quickly, such as a closed connection or an overloaded node, are retried here on the same disk. All other
+//! errors go to the writer of the extent, which decides whether to continue without the disk.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::rpc::{CallError, Caller, Reply, Target};
+use codec::Geometry;
+use env::rpc::{CallError, Caller, Target};
 use env::{BackOff, Clock, Env, Lock, NetError, Rounds};
 use futures_util::future::join_all;
 use proto::{Epoch, ErrorCode, Failure, Request, SlotIndex, StripeIndex, wire};
@@ -16,12 +20,19 @@ use crate::session::Session;
 const BACK_OFF: BackOff = BackOff::new(Duration::from_millis(20), Duration::from_secs(3));
 
 /// For a shard of at most this length, the request and the flush cost more than the bytes.
-pub(super) const SMALL_SHARD_BYTES: usize = 64 << 10;
+const SMALL_SHARD_BYTES: usize = 64 << 10;
 /// The most small shards that wait for one write.
 const ROUND_SHARDS_MAX: usize = 15;
 
 /// One attempt to write a shard, with its connection and its time limit.
-type Attempt<E> = (Caller<E>, Target, wire::WriteShard, Bytes, Duration);
+struct Attempt<E: Env> {
+    caller: Caller<E>,
+    target: Target,
+    call: wire::WriteShard,
+    payload: Bytes,
+    timeout: Duration,
+}
+
 type Sent = Result<(), CallError>;
 /// An attempt in a round. It gets its result at once, because another write of the round may wait for seconds.
 type Joined<E> = (Attempt<E>, oneshot::Sender<Sent>);
@@ -37,34 +48,65 @@ impl<E: Env> Default for ShardRounds<E> {
 }
 
 impl<E: Env> ShardRounds<E> {
+    /// Sends the shard in the next round of its disk.
     async fn send(&self, env: &E, attempt: Attempt<E>) -> Sent {
-        let rounds = self
-            .0
-            .lock()
-            .entry(attempt.2.disk)
-            .or_insert_with(|| Rounds::new("write", ROUND_SHARDS_MAX))
-            .clone();
-        let round = |(), attempts: Vec<Joined<E>>| async move {
-            // The put may be gone.
-            let write = |(attempt, result): Joined<E>| async move { drop(result.send(send(attempt).await)) };
-            join_all(attempts.into_iter().map(write)).await
-        };
+        let rounds = self.of_disk(attempt.call.disk);
         let (sender, mut result) = oneshot::channel();
         let sent = tokio::select! {
             biased;
             sent = &mut result => sent,
-            _ = rounds.join(env, (attempt, sender), &(), round) => result.await,
+            _ = rounds.join(env, (attempt, sender), &(), send_round) => result.await,
         };
-        sent.unwrap_or_else(|_| Err(Failure::new(ErrorCode::Unavailable, "the host is stopping").into()))
+        match sent {
+            Ok(sent) => sent,
+            // The task of the round was dropped before it had a result.
+            Err(_) => Err(Failure::new(ErrorCode::Unavailable, "the host is stopping").into()),
+        }
+    }
+
+    fn of_disk(&self, disk: u32) -> Rounds<Joined<E>, ()> {
+        let mut by_disk = self.0.lock();
+        by_disk.entry(disk).or_insert_with(|| Rounds::new("write", ROUND_SHARDS_MAX)).clone()
     }
 }
 
-async fn send<E: Env>((caller, target, call, payload, timeout): Attempt<E>) -> Sent {
-    caller
-        .call(&target, call.into_call(), vec![payload], timeout)
-        .await
-        .and_then(Reply::of::<wire::WriteShard>)
-        .map(drop)
+/// Sends all shards of a round at the same time. Their results travel through their own channels.
+async fn send_round<E: Env>((): (), attempts: Vec<Joined<E>>) -> Vec<()> {
+    let writes = attempts.into_iter().map(|(attempt, result)| async move {
+        // This fails only when the put is gone.
+        let _ = result.send(send(attempt).await);
+    });
+    join_all(writes).await
+}
+
+async fn send<E: Env>(attempt: Attempt<E>) -> Sent {
+    let Attempt { caller, target, call, payload, timeout } = attempt;
+    let reply = caller.call(&target, call.into_call(), vec![payload], timeout).await?;
+    reply.of::<wire::WriteShard>()?;
+    Ok(())
+}
+
+/// How a shard travels to its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    /// The shard is sent at once.
+    Direct,
+    /// The shard waits for the next of the [`ShardRounds`] of its disk.
+    Round,
+}
+
+impl Route {
+    /// Chooses the route for a shard of `bytes` bytes.
+    pub(super) fn of(geometry: Geometry, stripe: StripeIndex, bytes: usize) -> Self {
+        if bytes > SMALL_SHARD_BYTES {
+            return Self::Direct;
+        }
+        // The full stripes of a large object must not wait for each other. The first stripe of a replicated extent is an
+        // exception, because it may be a whole small object.
+        let is_full = bytes == geometry.shard_bytes();
+        let may_be_small_object = geometry.k() == 1 && stripe.0 == 0;
+        if is_full && !may_be_small_object { Self::Direct } else { Self::Round }
+    }
 }
 
 /// A shard to write.
@@ -73,8 +115,7 @@ pub(super) struct ShardWrite {
     pub(super) slot: SlotIndex,
     pub(super) target: Target,
     pub(super) call: wire::WriteShard,
-    /// Whether the shard travels in [`ShardRounds`].
-    pub(super) is_small: bool,
+    pub(super) route: Route,
     pub(super) payload: Bytes,
 }
 
@@ -100,7 +141,7 @@ impl ShardWrite {
     /// Sends the shard until the disk has stored it, the node refuses it, or `timeout` is over. Repeating is
     /// safe: a shard that the disk already has is a success.
     pub(super) async fn run<E: Env>(self, session: &Session<E>, timeout: Duration) -> ShardDone {
-        let Self { stripe, slot, target, call, is_small, payload } = self;
+        let Self { stripe, slot, target, call, route, payload } = self;
         let epoch = Epoch(call.epoch);
         let clock = session.env.clock();
         let deadline = clock.now().after(timeout);
@@ -108,11 +149,16 @@ impl ShardWrite {
         let error = loop {
             let left = deadline.since(clock.now());
             let trip = session.lanes.choose(session.party.as_ref(), &target.address, payload.len());
-            let attempt = (trip.caller.clone(), target.clone(), call.clone(), payload.clone(), left);
-            let sent = if is_small {
-                session.shard_rounds.send(&session.env, attempt).await
-            } else {
-                send(attempt).await
+            let attempt = Attempt {
+                caller: trip.caller.clone(),
+                target: target.clone(),
+                call: call.clone(),
+                payload: payload.clone(),
+                timeout: left,
+            };
+            let sent = match route {
+                Route::Round => session.shard_rounds.send(&session.env, attempt).await,
+                Route::Direct => send(attempt).await,
             };
             drop(trip);
             let Err(error) = sent else {
