@@ -21,6 +21,15 @@ const KEPT_FOR: Duration = Duration::from_secs(1);
 /// Maximum number of buckets whose leases are kept.
 const BUCKETS_MAX: usize = 256;
 
+/// A lease offers groups of two kinds. All extents of an object are in groups of one kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GroupKind {
+    /// The groups that replicate objects of up to [`WriteLease::small_bytes_max`] bytes.
+    Small,
+    /// The groups of the bucket's own profile, for all other objects.
+    Large,
+}
+
 /// A lease, and the groups to which the put may write.
 #[derive(Clone)]
 pub(crate) struct WriteLease {
@@ -38,8 +47,18 @@ pub(crate) struct WriteLease {
 
 impl WriteLease {
     /// The groups for small objects, or the groups for larger objects.
-    pub(crate) fn offered(&self, is_small: bool) -> &[Group] {
-        if is_small { &self.small_groups } else { &self.groups }
+    pub(crate) fn offered(&self, kind: GroupKind) -> &[Group] {
+        match kind {
+            GroupKind::Small => &self.small_groups,
+            GroupKind::Large => &self.groups,
+        }
+    }
+
+    pub(crate) fn offered_mut(&mut self, kind: GroupKind) -> &mut Vec<Group> {
+        match kind {
+            GroupKind::Small => &mut self.small_groups,
+            GroupKind::Large => &mut self.groups,
+        }
     }
 
     /// Returns true if every object finds the groups for its size here.
@@ -54,9 +73,12 @@ impl WriteLease {
     }
 
     /// An object size for which the next leases have groups of this kind only.
-    pub(crate) fn size_of_kind(&self, is_small: bool) -> u64 {
+    pub(crate) fn size_of_kind(&self, kind: GroupKind) -> u64 {
         let small_max = self.small_bytes_max as u64;
-        if is_small { small_max } else { small_max.max(INLINE_BYTES_MAX as u64) + 1 }
+        match kind {
+            GroupKind::Small => small_max,
+            GroupKind::Large => small_max.max(INLINE_BYTES_MAX as u64) + 1,
+        }
     }
 }
 

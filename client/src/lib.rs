@@ -60,8 +60,9 @@
 //! # Inside
 //!
 //! Decisions are plain code with tests of its own: which slots have which stripes (`put/progress`), which group
-//! takes an extent (`put/choice`), which shard to ask next (`get/stripe`), and where the bytes are stored
-//! (`get/plan`). The async code around them (`put/extent`, `get/fetch`) waits, and carries out the decisions.
+//! takes an extent (`put/choice`), when a put gives up (`put/retries`), which shard to ask next (`get/stripe`),
+//! and where the bytes are stored (`get/plan`). The async code around them (`put/extent`, `get/fetch`) waits,
+//! and carries out the decisions.
 //! The caller reads and writes files: this crate takes a [`Source`] and returns [`bytes::Bytes`].
 
 mod admin;

@@ -16,7 +16,7 @@ use super::choice::bad_slots;
 use super::lease::Size;
 use super::progress::Awaited;
 use crate::group::{Group, SlotPlace};
-use crate::leases::WriteLease;
+use crate::leases::{GroupKind, WriteLease};
 use crate::suspects::OVERDUE_AFTER;
 
 /// The pause between two checks of overdue shards.
@@ -29,7 +29,7 @@ const SLOW_TIMES_USUAL: u32 = 4;
 /// The search for one extent.
 pub(super) struct Detour<'a, E: Env> {
     pub(super) put: &'a Put<'a, E>,
-    pub(super) is_small: bool,
+    pub(super) kind: GroupKind,
     /// A size for which leases have groups of the extent's kind.
     pub(super) size: Size,
     /// The put has left a group before.
@@ -93,7 +93,7 @@ impl<E: Env> Detour<'_, E> {
         group: &Group,
         accepts: impl Fn(&Group, SlotMask) -> bool,
     ) -> Option<WriteLease> {
-        let offered = if self.is_small { &mut lease.small_groups } else { &mut lease.groups };
+        let offered = lease.offered_mut(self.kind);
         offered.retain(|other| {
             let bad = bad_slots(other, |place| self.put.session.has_failed(place));
             other.geometry() == group.geometry() && accepts(other, bad)

@@ -11,7 +11,7 @@ use codec::SlotMask;
 use env::rpc::CallError;
 use env::{AlignedBuf, Clock, Env, NetError};
 use futures_util::future::{Fuse, FusedFuture, FutureExt};
-use futures_util::stream::{FusedStream, FuturesUnordered, Stream, StreamExt};
+use futures_util::stream::{FuturesUnordered, Stream, StreamExt};
 use proto::{
     Epoch, ErrorCode, ExtentId, Failure, GroupId, ShardName, SlotIndex, StripeIndex, TenantTag, wire,
 };
@@ -22,7 +22,9 @@ use super::choice::Choice;
 use super::detour::Detour;
 use super::parts::Due;
 use super::progress::Progress;
+use super::retries::Strategy;
 use super::shard::{Route, ShardDone, ShardWrite, Unsent};
+use super::stripes::StripeStream;
 use crate::error::{PutError, Reasons};
 use crate::group::Group;
 use crate::leases::WriteLease;
@@ -39,8 +41,7 @@ pub(super) struct Limits {
     pub(super) idle: Idle,
     /// How long to wait for the last slots of a stripe.
     pub(super) timeout: Duration,
-    /// Whether to try another group while all stripes of the extent are still in memory.
-    pub(super) may_restart: bool,
+    pub(super) strategy: Strategy,
     /// The end of the part that has the extent.
     pub(super) due: Due,
 }
@@ -64,18 +65,20 @@ pub(super) enum End {
     /// Shards are overdue in this group. The stripes in memory must be written under this lease.
     Overdue(GroupId, WriteLease),
     /// Too few disks stored the shards. The stripes in memory must be written to another group.
-    Broken {
-        /// The group that failed.
-        group: GroupId,
-        /// Slots that have stored all their shards.
-        durable: usize,
-        /// Slots that must store all their shards.
-        needed: usize,
-        /// The failures.
-        reasons: Reasons,
-        /// A node could not be reached. It may be restarting.
-        misses_node: bool,
-    },
+    Broken(Breakage),
+}
+
+/// The state of an extent that cannot continue in its group.
+pub(super) struct Breakage {
+    pub(super) group: GroupId,
+    /// Slots that have stored all their shards.
+    pub(super) durable: usize,
+    /// Slots that must store all their shards.
+    pub(super) needed: usize,
+    /// The failures.
+    pub(super) reasons: Reasons,
+    /// A node could not be reached. It may be restarting.
+    pub(super) has_unreachable_node: bool,
 }
 
 /// Writes one extent.
@@ -96,7 +99,7 @@ pub(super) struct ExtentWriter<'a, E: Env> {
     length: u64,
     refreshes: u32,
     reasons: Vec<String>,
-    misses_node: bool,
+    has_unreachable_node: bool,
     /// The extent takes no further stripe from the source.
     is_due: bool,
 }
@@ -135,22 +138,19 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
             length: 0,
             refreshes: 0,
             reasons: Vec::new(),
-            misses_node: false,
+            has_unreachable_node: false,
             is_due: false,
         }
     }
 
     /// Writes stripes until the extent ends, those in `backlog` first. At the end, `backlog` has the stripes
     /// that were read, but not written.
-    pub(super) async fn run<S>(
+    pub(super) async fn run<S: StripeStream>(
         mut self,
         stripes: &mut S,
         backlog: &mut Backlog,
         detour: Detour<'_, E>,
-    ) -> Result<Written, PutError>
-    where
-        S: Stream<Item = Result<Bytes, PutError>> + FusedStream + Unpin + Send,
-    {
+    ) -> Result<Written, PutError> {
         let session = self.session;
         let clock = session.env.clock();
         let geometry = self.group.geometry();
@@ -182,7 +182,10 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
                 let end = if self.is_due { End::Due } else { End::Full };
                 return self.finish(end);
             };
-            let lease = detour.find(&self.group, self.progress.awaited().filter(|_| self.limits.may_restart));
+            let lease = detour.find(
+                &self.group,
+                self.progress.awaited().filter(|_| self.limits.strategy == Strategy::SeekBetterGroup),
+            );
             let event = next_event(clock, (stripes, read), room.as_mut(), &mut writes, timer, lease);
             let broken = match idle.wait(clock, event).await? {
                 Event::Stripe(stripe) => {
@@ -293,7 +296,8 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         {
             return self.after_refresh(stripe, slot, shard);
         }
-        self.misses_node |= matches!(error, CallError::Net { error: NetError::Unreachable { .. }, .. });
+        self.has_unreachable_node |=
+            matches!(error, CallError::Net { error: NetError::Unreachable { .. }, .. });
         self.session.note_failure(self.group.place(slot), &error);
         self.fail(stripe, slot, &error.to_string());
         self.verdict()
@@ -360,7 +364,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         let all_in_memory = self.progress.done() == 0;
         let too_few = self.progress.durable() < self.group.min_durable;
         let is_whole = self.reasons.is_empty();
-        if too_few || (all_in_memory && self.limits.may_restart && !is_whole) {
+        if too_few || (all_in_memory && self.limits.strategy == Strategy::SeekBetterGroup && !is_whole) {
             ShardOutcome::Broken
         } else {
             ShardOutcome::Going
@@ -368,13 +372,13 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
     }
 
     fn finish_broken(self) -> Result<Written, PutError> {
-        let end = End::Broken {
+        let end = End::Broken(Breakage {
             group: self.group.id,
             durable: self.progress.durable(),
             needed: self.group.min_durable,
             reasons: self.reasons.iter().cloned().collect(),
-            misses_node: self.misses_node,
-        };
+            has_unreachable_node: self.has_unreachable_node,
+        });
         self.finish(end)
     }
 

@@ -17,10 +17,12 @@ mod lease;
 mod owner;
 pub(crate) mod parts;
 mod progress;
+mod retries;
 mod sequence;
 pub(crate) mod shard;
 pub(crate) mod span;
 mod store;
+mod stripes;
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,206 +1,239 @@
 //! Writes the stripes of an object, extent after extent.
+//!
+//! An extent lies in one group, and has a limited length. So an object needs a further extent when it is long, when its group
+//! fails or is late, and when a part of a slow put ends. Each further extent gets a new lease, whose groups reflect the current
+//! health of the cluster.
 
 use std::fmt::Display;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
-use codec::Geometry;
-use env::{BackOff, Clock, Env};
-use futures_util::stream::{FusedStream, Stream, StreamExt};
-use proto::{GroupId, TenantTag, wire};
+use env::{Clock, Env, Monotonic};
+use proto::{ExtentId, GroupId, TenantTag, wire};
 
 use super::back_references::{BackReferences, ObjectFacts};
-use super::backlog::Backlog;
 use super::choice::{BadPlaces, Choice, choose};
 use super::detour::Detour;
-use super::extent::{End, ExtentWriter, Limits, Written};
+use super::extent::{Breakage, End, ExtentWriter, Limits, Written};
 use super::lease::{Size, no_group};
 use super::parts::{Due, Parts, WrittenPart};
+use super::retries::{Retries, Retry, Strategy};
+use super::stripes::{StripeStream, Stripes};
 use super::{Body, Put};
 use crate::error::PutError;
 use crate::group::Group;
-use crate::leases::WriteLease;
+use crate::leases::{GroupKind, WriteLease};
 
-/// Number of consecutive extents without any written stripe, before the put fails.
-const FAILED_EXTENTS_MAX: u32 = 6;
-/// A put that cannot reach a node tries more extents for this time, within its timeout. The machine of a node that restarts
-/// refuses each attempt at once.
-const NODE_RESTART: Duration = Duration::from_secs(18);
-/// After this many consecutive extents without any written stripe, a put stops looking for a better group. Its further extents
-/// try all places, and stay in their group when a place fails.
-const RESTARTS_MAX: u32 = 3;
-/// The pause between later attempts. A node that has just started opens its disks during this time.
-const BACK_OFF: BackOff = BackOff::new(Duration::from_millis(500), Duration::from_secs(2));
 /// A lease that has waited this long for the first stripe is requested again.
 const LEASE_AGE_MAX: Duration = Duration::from_mins(1);
 /// Maximum number of groups that are avoided.
 const AVOID_MAX: usize = 64;
 
-/// The stripes of a source.
-pub(super) struct Stripes<'a, S> {
-    pub(super) stream: S,
-    pub(super) backlog: Backlog,
-    /// The checksum of all stripes that were read.
-    pub(super) crc32c: &'a AtomicU32,
+/// The state that a put carries from one extent to the next.
+pub(super) struct ExtentSequence<'a, E: Env> {
+    put: &'a Put<'a, E>,
+    kind: GroupKind,
+    /// A size for which leases have groups of this kind.
+    size: Size,
+    facts: ObjectFacts<'a>,
+    /// The first extent of the current part, or of the whole put if it has no parts. Its id names the put in back-references.
+    first_extent: Option<ExtentId>,
+    /// Number of extents that were begun from `first_extent` on, including those that failed.
+    extents_begun: u32,
+    /// The groups that the put has left before the end of an extent.
+    avoid: Vec<GroupId>,
+    retries: Retries,
 }
 
-impl<E: Env> Put<'_, E> {
-    /// Writes all stripes, extent after extent.
-    pub(super) async fn write<S>(
-        &self,
+impl<'a, E: Env> ExtentSequence<'a, E> {
+    pub(super) fn new(
+        put: &'a Put<'a, E>,
+        lease: &WriteLease,
+        kind: GroupKind,
+        facts: ObjectFacts<'a>,
+    ) -> Self {
+        Self {
+            put,
+            kind,
+            size: Size::OfKind(lease.size_of_kind(kind)),
+            facts,
+            first_extent: None,
+            extents_begun: 0,
+            avoid: Vec::new(),
+            retries: Retries::default(),
+        }
+    }
+
+    /// Writes all stripes, and adds their extents to `body`. With `parts`, a slow put commits the extents on its way.
+    pub(super) async fn write<S: StripeStream>(
+        &mut self,
         mut lease: WriteLease,
-        is_small: bool,
-        mut facts: ObjectFacts<'_>,
         mut stripes: Stripes<'_, S>,
         body: &mut Body,
         mut parts: Option<&mut Parts<'_, E>>,
-    ) -> Result<(), PutError>
-    where
-        S: Stream<Item = Result<Bytes, PutError>> + FusedStream + Unpin + Send,
-    {
-        let size = Size::OfKind(lease.size_of_kind(is_small));
-        let (mut begun, mut put_id) = (0, None);
-        let mut avoid: Vec<GroupId> = Vec::new();
-        let clock = self.session.env.clock();
-        let (mut fruitless, mut awaits_node_until) = (0, None);
+    ) -> Result<(), PutError> {
+        let put = self.put;
+        let clock = put.session.env.clock();
         // The time of the first lease of the uncommitted extents.
-        let mut since = clock.now();
-        if !self.await_stripe(&mut stripes).await? {
+        let mut leased_at = clock.now();
+        if !stripes.has_more(put).await? {
             return Ok(());
         }
-        if clock.now().since(since) > LEASE_AGE_MAX {
-            lease = self.open(size, &[]).await?;
+        if clock.now().since(leased_at) > LEASE_AGE_MAX {
+            lease = put.open(self.size, &[]).await?;
         }
+
         loop {
-            since = if body.extents.is_empty() { clock.now() } else { since };
-            let due = parts.as_ref().map_or(Due::NEVER, |parts| parts.due(self.session, since, lease.level));
-            let offered = if is_small { lease.small_groups } else { lease.groups };
-            let may_restart = fruitless < RESTARTS_MAX;
-            let choice = self.choose(offered, facts.geometry, &avoid, may_restart).ok_or_else(no_group)?;
-            let timeout = self.session.options.shard_timeout;
-            let limits = Limits { idle: self.idle.clone(), timeout, may_restart, due };
-            let id = self.session.extent_id(lease.granted);
-            let before = body.extents.iter().map(|extent| extent.length).sum();
-            let first = *put_id.get_or_insert(id);
-            let back_references = BackReferences::new(&facts, first, begun, before);
-            begun += 1;
-            let tag = TenantTag::of(self.tenant);
-            let writer =
-                ExtentWriter::new(self.session, tag, lease.token, id, choice, back_references, limits);
-            let detour = Detour { put: self, is_small, size, has_moved: !avoid.is_empty() };
-            let Written { extent, below_policy, end } =
-                writer.run(&mut stripes.stream, &mut stripes.backlog, detour).await?;
-            (fruitless, awaits_node_until) =
-                if extent.is_some() { (0, None) } else { (fruitless + 1, awaits_node_until) };
-            if matches!(end, End::Broken { misses_node: true, .. }) {
-                awaits_node_until.get_or_insert(clock.now().after(NODE_RESTART.min(self.idle.limit)));
+            if body.extents.is_empty() {
+                leased_at = clock.now();
             }
-            let gives_up =
-                fruitless >= FAILED_EXTENTS_MAX && awaits_node_until.is_none_or(|until| until <= clock.now());
-            body.below_policy |= below_policy && extent.is_some();
-            body.extents.extend(extent);
-            match end {
+            let due = match &parts {
+                Some(parts) => parts.due(put.session, leased_at, lease.level),
+                None => Due::NEVER,
+            };
+            let (writer, first_extent) = self.begin_extent(lease, body, due)?;
+            let written = writer.run(&mut stripes.stream, &mut stripes.backlog, self.detour()).await?;
+
+            match self.record(written, body) {
                 End::Source => return Ok(()),
-                End::Full | End::Due => {
-                    let patience = if matches!(end, End::Due) {
-                        Some(Duration::ZERO)
-                    } else {
-                        due.source_timeout(clock.now())
-                    };
-                    if let Some((parts, patience)) = parts.as_mut().zip(patience)
-                        && let Some(crc32c) = self.ends_part(&mut stripes, patience).await?
+                end @ (End::Full | End::Due) => {
+                    if let Some(parts) = &mut parts
+                        && let Some(timeout) = source_timeout(&end, due, clock.now())
+                        && let Some(source_crc32c) = stripes.end_of_part(put, timeout).await?
                     {
-                        let part =
-                            WrittenPart { first_extent: first, leased_at: since, source_crc32c: crc32c };
-                        Box::pin(parts.checkpoint(self, body, part)).await?;
+                        let part = WrittenPart { first_extent, leased_at, source_crc32c };
+                        // Few puts get here, so the others need no room for this future.
+                        Box::pin(parts.checkpoint(put, body, part)).await?;
+                        // If the cluster has refused an upload, the extents are still there, and the part continues.
                         if body.extents.is_empty() {
-                            parts.describe(&mut facts);
-                            (begun, put_id) = (0, None);
+                            self.begin_part(parts);
                         }
                     }
-                    if !self.await_stripe(&mut stripes).await? {
+                    // The lease is requested only when there is a stripe for it.
+                    if !stripes.has_more(put).await? {
                         return Ok(());
                     }
                 }
-                End::Overdue(group, better) => {
-                    self.leave(group, &"shards are overdue", &mut avoid);
-                    lease = better;
+                End::Overdue(group, better_lease) => {
+                    self.leave(group, &"shards are overdue");
+                    lease = better_lease;
                     continue;
                 }
-                End::Broken { durable, needed, reasons, .. } if gives_up => {
-                    return Err(PutError::NotDurable { durable, needed, reasons });
-                }
-                End::Broken { group, reasons, .. } => {
-                    self.leave(group, &reasons, &mut avoid);
-                    if let Some(pauses) = fruitless.checked_sub(RESTARTS_MAX) {
-                        clock.sleep(BACK_OFF.pause(pauses)).await;
+                End::Broken(breakage) => {
+                    if let Some(pause) = self.prepare_retry(breakage)? {
+                        clock.sleep(pause).await;
                     }
                 }
             }
-            lease = self.open(size, &avoid).await?;
+            lease = put.open(self.size, &self.avoid).await?;
         }
+    }
+
+    /// Begins an extent in the best group of the lease. Also returns the first extent of the current part.
+    fn begin_extent(
+        &mut self,
+        mut lease: WriteLease,
+        body: &Body,
+        due: Due,
+    ) -> Result<(ExtentWriter<'a, E>, ExtentId), PutError> {
+        let put = self.put;
+        let strategy = self.retries.strategy();
+        let offered = std::mem::take(lease.offered_mut(self.kind));
+        let choice = self.choose_group(offered, strategy).ok_or_else(no_group)?;
+
+        let id = put.session.extent_id(lease.granted);
+        let first_extent = *self.first_extent.get_or_insert(id);
+        let back_references =
+            BackReferences::new(&self.facts, first_extent, self.extents_begun, body.uncommitted_bytes());
+        self.extents_begun += 1;
+
+        let limits =
+            Limits { idle: put.idle.clone(), timeout: put.session.options.shard_timeout, strategy, due };
+        let tag = TenantTag::of(put.tenant);
+        let writer = ExtentWriter::new(put.session, tag, lease.token, id, choice, back_references, limits);
+        Ok((writer, first_extent))
     }
 
     /// Chooses the group of the next extent. Among groups that are as safe, those with a slow disk come last.
-    fn choose(
-        &self,
-        mut groups: Vec<Group>,
-        geometry: Geometry,
-        avoid: &[GroupId],
-        may_restart: bool,
-    ) -> Option<Choice> {
-        let bad_places = if may_restart { BadPlaces::LeaveOut } else { BadPlaces::Try };
-        groups.retain(|group| group.geometry() == geometry);
-        let (now, suspects) = (self.session.env.clock().now(), self.session.suspects());
-        // The service orders unhealthy groups by their damage, which matters more.
-        if groups.iter().flat_map(|group| &group.places).all(|place| place.health == wire::Health::Up) {
+    fn choose_group(&self, mut groups: Vec<Group>, strategy: Strategy) -> Option<Choice> {
+        // A running put keeps its erasure code, even if the bucket has got another profile meanwhile.
+        groups.retain(|group| group.geometry() == self.facts.geometry);
+
+        let now = self.put.session.env.clock().now();
+        let suspects = self.put.session.suspects();
+        // The service orders unhealthy groups by their damage, which matters more than a slow disk.
+        if groups.iter().all(is_healthy) {
             groups.sort_by_key(|group| {
-                (group.below_policy, group.places.iter().any(|place| suspects.suspect(place, now)))
+                let has_suspect = group.places.iter().any(|place| suspects.suspect(place, now));
+                (group.below_policy, has_suspect)
             });
         }
-        choose(groups, avoid, bad_places, |place| suspects.failed(place, now))
+
+        let bad_places = match strategy {
+            Strategy::SeekBetterGroup => BadPlaces::LeaveOut,
+            Strategy::StayInGroup => BadPlaces::Try,
+        };
+        choose(groups, &self.avoid, bad_places, |place| suspects.failed(place, now))
+    }
+
+    fn detour(&self) -> Detour<'a, E> {
+        Detour { put: self.put, kind: self.kind, size: self.size, has_moved: !self.avoid.is_empty() }
+    }
+
+    /// Adds the written stripes of an extent to `body`, and returns the reason for its end.
+    fn record(&mut self, written: Written, body: &mut Body) -> End {
+        match written.extent {
+            Some(extent) => {
+                self.retries.note_progress();
+                body.below_policy |= written.below_policy;
+                body.extents.push(extent);
+            }
+            None => self.retries.note_empty_extent(),
+        }
+        written.end
+    }
+
+    /// Makes the following extents belong to the next part. In back-references, each part is a put of its own.
+    fn begin_part(&mut self, parts: &Parts<'_, E>) {
+        parts.describe(&mut self.facts);
+        self.first_extent = None;
+        self.extents_begun = 0;
+    }
+
+    /// Leaves the group of a broken extent. Returns the pause before the next extent, or an error if the put gives up.
+    fn prepare_retry(&mut self, breakage: Breakage) -> Result<Option<Duration>, PutError> {
+        let Breakage { group, durable, needed, reasons, has_unreachable_node } = breakage;
+        let clock = self.put.session.env.clock();
+        if has_unreachable_node {
+            self.retries.note_unreachable_node(clock.now(), self.put.idle.limit);
+        }
+        let pause = match self.retries.after_broken_extent(clock.now()) {
+            Retry::AtOnce => None,
+            Retry::After(pause) => Some(pause),
+            Retry::GiveUp => return Err(PutError::NotDurable { durable, needed, reasons }),
+        };
+        self.leave(group, &reasons);
+        Ok(pause)
     }
 
     /// Notes that the put leaves a group before the end of its extent.
-    fn leave(&self, group: GroupId, reasons: &impl Display, avoid: &mut Vec<GroupId>) {
+    fn leave(&mut self, group: GroupId, reasons: &impl Display) {
         tracing::debug!(%group, %reasons, "put goes on in another group");
-        self.session.leases().forget(self.tenant, self.bucket);
-        if avoid.len() < AVOID_MAX {
-            avoid.push(group);
+        // The kept lease of the bucket might send further puts to the same places.
+        self.put.session.leases().forget(self.put.tenant, self.put.bucket);
+        if self.avoid.len() < AVOID_MAX {
+            self.avoid.push(group);
         }
     }
+}
 
-    /// Waits until the backlog has a stripe. Returns false at the end of the source. Dropping the future loses nothing.
-    async fn await_stripe<S>(&self, stripes: &mut Stripes<'_, S>) -> Result<bool, PutError>
-    where
-        S: Stream<Item = Result<Bytes, PutError>> + FusedStream + Unpin + Send,
-    {
-        if stripes.backlog.is_empty() {
-            let next = self.moving(async { stripes.stream.next().await.transpose() }).await?;
-            stripes.backlog.stripes.extend(next);
-        }
-        Ok(!stripes.backlog.is_empty())
+/// How long the current part waits for the next stripe after an extent with this end. `None` if the part does not end.
+fn source_timeout(end: &End, due: Due, now: Monotonic) -> Option<Duration> {
+    match end {
+        End::Due => Some(Duration::ZERO),
+        _ => due.source_timeout(now),
     }
+}
 
-    /// Decides between two extents whether a part ends there. It does if the source has not ended, and the `patience` for the next
-    /// stripe has run out. Returns the checksum of the written stripes then.
-    async fn ends_part<S>(
-        &self,
-        stripes: &mut Stripes<'_, S>,
-        patience: Duration,
-    ) -> Result<Option<u32>, PutError>
-    where
-        S: Stream<Item = Result<Bytes, PutError>> + FusedStream + Unpin + Send,
-    {
-        if !stripes.backlog.is_empty() {
-            return Ok(None);
-        }
-        let crc32c = stripes.crc32c.load(Ordering::Relaxed);
-        let ends = match self.session.env.clock().timeout(patience, self.await_stripe(stripes)).await {
-            Ok(has_more) => has_more? && patience.is_zero(),
-            Err(env::Elapsed) => true,
-        };
-        Ok(ends.then_some(crc32c))
-    }
+fn is_healthy(group: &Group) -> bool {
+    group.places.iter().all(|place| place.health == wire::Health::Up)
 }

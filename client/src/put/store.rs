@@ -1,20 +1,20 @@
 //! Decides where the bytes of an object are stored, and stores them.
 
 use std::pin::pin;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::AtomicU32;
 
 use env::{Clock, Env};
-use futures_util::stream::{StreamExt, unfold};
 use proto::limits::INLINE_BYTES_MAX;
 
 use super::back_references::ObjectFacts;
 use super::backlog::{self, Backlog};
 use super::lease::{Size, no_group};
 use super::parts::Parts;
-use super::sequence::Stripes;
+use super::sequence::ExtentSequence;
+use super::stripes::{self, Stripes};
 use super::{Body, Put};
 use crate::error::PutError;
-use crate::leases::WriteLease;
+use crate::leases::{GroupKind, WriteLease};
 use crate::memory::Window;
 use crate::source::{Feed, Source};
 
@@ -61,13 +61,14 @@ impl<E: Env> Put<'_, E> {
             None
         };
         let (again, is_lease_kept) = ((is_short && is_first).then(|| feed.held()), kept.is_some());
-        let (lease, is_small) = self.first_lease(&mut feed, early.or(kept)).await?;
+        let (lease, kind) = self.first_lease(&mut feed, early.or(kept)).await?;
         if is_short && !is_lease_kept {
             self.session.leases().keep(self.tenant, self.bucket, &lease, now);
         }
-        let geometry = lease.offered(is_small).first().ok_or_else(no_group)?.geometry();
+        let geometry = lease.offered(kind).first().ok_or_else(no_group)?.geometry();
         // A small object has been read to its end.
-        let object_bytes = if is_small { Some(feed.totals().0) } else { self.options.size_hint };
+        let object_bytes =
+            if kind == GroupKind::Small { Some(feed.totals().0) } else { self.options.size_hint };
         let known_bytes = if is_short { Some(feed.totals().0) } else { object_bytes };
         let backlog = Backlog::new(window, geometry, known_bytes).await?;
         let Self { tenant, bucket, key, part, .. } = *self;
@@ -78,16 +79,11 @@ impl<E: Env> Put<'_, E> {
         parts.iter().for_each(|parts| parts.describe(&mut facts));
         let mut body = Body { again, is_lease_kept, ..Body::default() };
         {
-            let stripe_bytes = geometry.stripe_bytes();
             let crc32c = &AtomicU32::new(0);
-            let stream = unfold(&mut feed, move |feed| async move {
-                let stripe = feed.stripe(stripe_bytes).await.transpose()?;
-                crc32c.store(feed.returned_crc32c(), Ordering::Relaxed);
-                Some((stripe, feed))
-            });
-            let stream = pin!(stream.fuse());
+            let stream = pin!(stripes::cut(&mut feed, geometry.stripe_bytes(), crc32c));
             let stripes = Stripes { stream, backlog, crc32c };
-            self.write(lease, is_small, facts, stripes, &mut body, parts.filter(|_| !is_small)).await?;
+            let mut sequence = ExtentSequence::new(self, &lease, kind, facts);
+            sequence.write(lease, stripes, &mut body, parts.filter(|_| kind == GroupKind::Large)).await?;
         }
         (body.size, body.crc32c) = feed.totals();
         Ok(body)
@@ -100,26 +96,37 @@ impl<E: Env> Put<'_, E> {
         &self,
         feed: &mut Feed<S>,
         early: Option<WriteLease>,
-    ) -> Result<(WriteLease, bool), PutError> {
+    ) -> Result<(WriteLease, GroupKind), PutError> {
         let lease = match early {
             Some(lease) => lease,
             None => self.open(Size::AtLeast(feed.totals().0), &[]).await?,
         };
-        let is_small = self.is_small(feed, &lease).await?;
-        if !lease.offered(is_small).is_empty() {
-            return Ok((lease, is_small));
+        let kind = self.kind_for(feed, &lease).await?;
+        if !lease.offered(kind).is_empty() {
+            return Ok((lease, kind));
         }
         let is_longer = !lease.small_groups.is_empty();
-        let size =
-            if is_longer { Size::Known(lease.size_of_kind(false)) } else { Size::AtLeast(feed.totals().0) };
+        let size = if is_longer {
+            Size::Known(lease.size_of_kind(GroupKind::Large))
+        } else {
+            Size::AtLeast(feed.totals().0)
+        };
         let lease = self.open(size, &[]).await?;
-        let is_small = self.is_small(feed, &lease).await?;
-        Ok((lease, is_small))
+        let kind = self.kind_for(feed, &lease).await?;
+        Ok((lease, kind))
     }
 
-    /// Returns true if the object belongs in the groups for small objects.
-    async fn is_small<S: Source>(&self, feed: &mut Feed<S>, lease: &WriteLease) -> Result<bool, PutError> {
+    /// Returns the kind of group in which the object belongs.
+    async fn kind_for<S: Source>(
+        &self,
+        feed: &mut Feed<S>,
+        lease: &WriteLease,
+    ) -> Result<GroupKind, PutError> {
         let has_small = lease.small_bytes_max > 0 && !lease.small_groups.is_empty();
-        Ok(has_small && self.moving(feed.ends_within(lease.small_bytes_max)).await?)
+        if has_small && self.moving(feed.ends_within(lease.small_bytes_max)).await? {
+            Ok(GroupKind::Small)
+        } else {
+            Ok(GroupKind::Large)
+        }
     }
 }
