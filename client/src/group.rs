@@ -73,6 +73,11 @@ impl Group {
         &self.places[usize::from(slot.0)]
     }
 
+    /// Returns true if an extent that misses these slots has enough other slots for a commit.
+    pub(crate) fn can_commit_without(&self, missing: SlotMask) -> bool {
+        self.slots() - missing.len() >= self.min_durable
+    }
+
     /// Slots that moved to their current disk after `epoch`.
     pub(crate) fn changed_since(&self, epoch: Epoch) -> SlotMask {
         self.places.iter().filter(|place| place.since_epoch > epoch).map(|place| place.slot).collect()

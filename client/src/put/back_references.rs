@@ -1,4 +1,6 @@
 //! The back-references to their object that the shards of an extent carry. Their wire type is [`ObjectHint`].
+//!
+//! If all metadata is lost, a salvage rebuilds the objects from the disks alone. So each shard names its object, and its place in it.
 
 use bytes::Bytes;
 use codec::{Geometry, StripeDigests};

@@ -27,8 +27,10 @@ impl Need {
         // The copies of a replicated stripe share their memory.
         let shards = if geometry.k() == 1 { 1 } else { geometry.slots() as u64 };
         let stripe_bytes = shards * geometry.shard_bytes() as u64;
-        let all_bytes =
-            object_bytes.map_or(u64::MAX, |bytes| shards.saturating_mul(bytes.div_ceil(geometry.k() as u64)));
+        let all_bytes = match object_bytes {
+            Some(bytes) => shards.saturating_mul(bytes.div_ceil(geometry.k() as u64)),
+            None => u64::MAX,
+        };
         Self { stripe_bytes, all_bytes }
     }
 }
@@ -68,9 +70,17 @@ impl Backlog {
 
     /// Whether a further stripe may be read or sent while this many are on their way.
     pub(super) fn has_room(&mut self, on_their_way: usize) -> bool {
-        let in_memory = (on_their_way + self.stripes.len().max(1)).min(STRIPES_MAX) as u64;
-        let is_covered = self.window.covers(self.need.all_bytes.min(in_memory * self.need.stripe_bytes));
-        on_their_way == 0 || (is_covered && on_their_way < STRIPES_MAX)
+        // An empty backlog needs memory for the stripe that is read next.
+        let waiting = self.stripes.len().max(1);
+        let in_memory = (on_their_way + waiting).min(STRIPES_MAX) as u64;
+        let bytes = self.need.all_bytes.min(in_memory * self.need.stripe_bytes);
+        // This also returns memory that is no longer needed, so it is called in every case.
+        let is_covered = self.window.covers(bytes);
+        if on_their_way == 0 {
+            // The memory for one stripe is reserved, so a put can always make progress.
+            return true;
+        }
+        is_covered && on_their_way < STRIPES_MAX
     }
 }
 

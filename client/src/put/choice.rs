@@ -1,4 +1,7 @@
 //! The choice of the group that takes the next extent.
+//!
+//! A lease offers several groups, in the order that the metadata service prefers. The client may know of failures that the service
+//! has not noticed yet, so it makes the last choice itself.
 
 use codec::SlotMask;
 use proto::GroupId;
@@ -32,17 +35,28 @@ pub(super) fn choose(
     bad_places: BadPlaces,
     has_failed: impl Fn(&SlotPlace) -> bool,
 ) -> Option<Choice> {
-    let bad_of = |group: &Group| bad_slots(group, &has_failed);
-    let best = groups.into_iter().min_by_key(|group| (bad_of(group).len(), avoid.contains(&group.id)))?;
-    let bad = bad_of(&best);
-    let leaves_out = bad_places == BadPlaces::LeaveOut && best.slots() - bad.len() >= best.min_durable;
-    Some(Choice { group: best, missing: if leaves_out { bad } else { SlotMask::EMPTY } })
+    // Of equal groups, `min_by_key` returns the first, which is the one that the service prefers.
+    let group = groups.into_iter().min_by_key(|group| {
+        let bad = bad_slots(group, &has_failed);
+        (bad.len(), avoid.contains(&group.id))
+    })?;
+    let bad = bad_slots(&group, &has_failed);
+    let missing = match bad_places {
+        BadPlaces::LeaveOut if group.can_commit_without(bad) => bad,
+        BadPlaces::LeaveOut | BadPlaces::Try => SlotMask::EMPTY,
+    };
+    Some(Choice { group, missing })
 }
 
 /// The slots whose places are bad; see [`choose`].
 pub(super) fn bad_slots(group: &Group, has_failed: impl Fn(&SlotPlace) -> bool) -> SlotMask {
-    let bad = |place: &&SlotPlace| place.health == Health::Down || has_failed(place);
-    group.places.iter().filter(bad).map(|place| place.slot).collect()
+    let mut bad = SlotMask::EMPTY;
+    for place in &group.places {
+        if place.health == Health::Down || has_failed(place) {
+            bad.insert(place.slot);
+        }
+    }
+    bad
 }
 
 #[cfg(test)]

@@ -110,7 +110,7 @@ impl<E: Env> Put<'_, E> {
 fn with_moved(extent: &wire::Extent, group: &Group) -> Option<u32> {
     let missing = SlotMask::from_wire(extent.missing, group.slots().min(SLOTS_MAX)).ok()?;
     let missing = missing.union(group.changed_since(Epoch(extent.epoch)));
-    (group.slots() - missing.len() >= group.min_durable).then(|| missing.to_wire())
+    if group.can_commit_without(missing) { Some(missing.to_wire()) } else { None }
 }
 
 /// Returns true if the metadata service refuses the commit as it is.

@@ -8,7 +8,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use codec::SlotMask;
-use env::{Clock, Env};
+use env::{Clock, Env, Monotonic};
 use proto::wire::Health;
 
 use super::Put;
@@ -51,39 +51,61 @@ impl<E: Env> Detour<'_, E> {
         pending().await
     }
 
+    /// Checks the late disks until there is a reason to leave them. `None` if the put has to keep waiting for them.
     async fn search(&self, group: &Group, awaited: Awaited) -> Option<WriteLease> {
-        let (session, clock) = (self.put.session, self.put.session.env.clock());
+        let session = self.put.session;
+        let clock = session.env.clock();
         let late: Vec<&SlotPlace> = awaited.slots.iter().map(|slot| group.place(slot)).collect();
-        let is_unresponsive = |place: &&SlotPlace| session.suspects().is_unresponsive(place, clock.now());
         for checks in 0.. {
-            let asked_at = clock.now();
-            let waited = asked_at.since(awaited.sent_at);
-            let is_slow = checks >= SLOW_CHECKS
-                && awaited.usual.is_some_and(|usual| waited >= usual.saturating_mul(SLOW_TIMES_USUAL));
-            // Only a move at the first stripe adds no extent to the object.
-            let leaves = is_slow && awaited.is_first && !self.has_moved;
-            if late.iter().any(is_unresponsive)
-                || session.suspects().take_turn_to_ask(&late, leaves, asked_at)
-            {
-                let disks = late.iter().map(|place| place.disk.0).collect();
-                let lease = self.put.open_despite(self.size, &[], disks).await.ok()?;
-                if late.iter().any(is_unresponsive) {
+            let now = clock.now();
+            let leaves_slow_disk = self.may_leave_slow_disk(awaited, checks, now);
+            // Many puts may wait for one disk, so they take turns to ask the leader. A put that knows of an unresponsive node
+            // needs its own lease, and does not wait for a turn.
+            let asks_leader = self.has_unresponsive_node(&late)
+                || session.suspects().take_turn_to_ask(&late, leaves_slow_disk, now);
+            if asks_leader {
+                let late_disks = late.iter().map(|place| place.disk.0).collect();
+                // The writes may still succeed, so a failed request only ends the search.
+                let lease = self.put.open_despite(self.size, &[], late_disks).await.ok()?;
+
+                // The reply has told the session which nodes are unresponsive.
+                if self.has_unresponsive_node(&late) {
+                    // The kept leases might send further puts to that node.
                     session.leases().clear();
-                    return self
-                        .narrow(lease, group, |other, bad| other.slots() - bad.len() >= other.min_durable);
+                    return self.narrow(lease, group, Group::can_commit_without);
                 }
-                if leaves {
-                    late.iter().for_each(|place| session.note_slow(place));
-                    let lease =
+                if leaves_slow_disk {
+                    for place in &late {
+                        session.note_slow(place);
+                    }
+                    let better =
                         self.narrow(lease, group, |other, bad| bad.is_empty() && is_as_safe(other, &late));
-                    if lease.is_some() {
-                        return lease;
+                    if better.is_some() {
+                        return better;
                     }
                 }
             }
             clock.sleep(CHECK_EVERY).await;
         }
         None
+    }
+
+    /// Returns true if the leader has said a moment ago that the node of one of these places is unresponsive.
+    fn has_unresponsive_node(&self, places: &[&SlotPlace]) -> bool {
+        let session = self.put.session;
+        places.iter().any(|place| session.suspects().is_unresponsive(place, session.env.clock().now()))
+    }
+
+    /// Returns true if the put should leave the late disks even if their nodes answer.
+    fn may_leave_slow_disk(&self, awaited: Awaited, checks: u32, now: Monotonic) -> bool {
+        // A move adds load, so a put moves only once. Only a move at the first stripe adds no extent to the object.
+        if self.has_moved || !awaited.is_first_stripe {
+            return false;
+        }
+        // Until enough other disks have stored the stripe, there is no usual time to compare with.
+        let Some(usual) = awaited.usual else { return false };
+        let waited = now.since(awaited.sent_at);
+        checks >= SLOW_CHECKS && waited >= usual.saturating_mul(SLOW_TIMES_USUAL)
     }
 
     /// Keeps the groups of the lease that can follow `group`, and that `accepts` with their bad slots. `None` if none is left.
@@ -98,13 +120,17 @@ impl<E: Env> Detour<'_, E> {
             let bad = bad_slots(other, |place| self.put.session.has_failed(place));
             other.geometry() == group.geometry() && accepts(other, bad)
         });
-        (!offered.is_empty()).then_some(lease)
+        if offered.is_empty() { None } else { Some(lease) }
     }
 }
 
 /// Returns true if the group is legal and healthy, and has none of the late disks.
 fn is_as_safe(group: &Group, late: &[&SlotPlace]) -> bool {
-    let is_good =
-        |place: &SlotPlace| place.health == Health::Up && late.iter().all(|late| late.disk != place.disk);
-    !group.below_policy && group.places.iter().all(is_good)
+    if group.below_policy {
+        return false;
+    }
+    group.places.iter().all(|place| {
+        let is_late = late.iter().any(|late| late.disk == place.disk);
+        place.health == Health::Up && !is_late
+    })
 }

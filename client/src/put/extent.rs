@@ -1,4 +1,16 @@
-//! Writing one extent: a window of stripes on their way to the disks of one group.
+//! Writes one extent to the disks of one group.
+//!
+//! A put that waited for each stripe would leave its source and the network idle while the disks flush. So a window of several
+//! stripes is on its way at a time. A stripe passes these places:
+//!
+//! ```text
+//! source ─► backlog ─► window ─► written
+//!              ▲          │
+//!              └──────────┘ if the extent leaves its group
+//! ```
+//!
+//! A stripe stays in the window until each slot has stored it or has been given up, because a source cannot be read twice. If the
+//! extent leaves its group, the written stripes remain as a shorter extent, and the next extent takes the others.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -21,7 +33,7 @@ use super::backlog::Backlog;
 use super::choice::Choice;
 use super::detour::Detour;
 use super::parts::Due;
-use super::progress::Progress;
+use super::progress::{Awaited, Progress};
 use super::retries::Strategy;
 use super::shard::{Route, ShardDone, ShardWrite, Unsent};
 use super::stripes::StripeStream;
@@ -48,7 +60,7 @@ pub(super) struct Limits {
 
 /// The written part of an extent.
 pub(super) struct Written {
-    /// None when no stripe was written.
+    /// `None` when no stripe was written.
     pub(super) extent: Option<wire::Extent>,
     pub(super) below_policy: bool,
     pub(super) end: End,
@@ -85,6 +97,7 @@ pub(super) struct Breakage {
 pub(super) struct ExtentWriter<'a, E: Env> {
     session: &'a Session<E>,
     tag: TenantTag,
+    /// The capability token of the lease.
     token: Bytes,
     id: ExtentId,
     /// The group's epoch at the start. The record of the extent has this epoch.
@@ -96,21 +109,37 @@ pub(super) struct ExtentWriter<'a, E: Env> {
     back_references: BackReferences,
     /// The bytes of the stripes that `progress` has in its window.
     window: VecDeque<(Bytes, InFlight<E::Clock>)>,
+    /// The bytes of the stripes that have left the window.
     length: u64,
+    /// How often the writer has asked for a new epoch of the group.
     refreshes: u32,
+    /// The failures in this extent, for an error message.
     reasons: Vec<String>,
     has_unreachable_node: bool,
-    /// The extent takes no further stripe from the source.
+    /// The part that has the extent ends, so the extent takes no further stripe from the source.
     is_due: bool,
 }
 
 enum Event<C: Clock> {
+    /// The source has given a stripe, has failed, or has ended.
     Stripe(Option<Result<Bytes, PutError>>),
     /// The link has room for the first stripe of the backlog.
     Room(InFlight<C>),
+    /// A disk has stored a shard, or the write has failed.
     Shard(ShardDone),
+    /// The time for the last slots of a stripe is over, or else the time for which the part waits for its source.
     Timer,
+    /// Shards are overdue, and this lease has better groups.
     Detour(WriteLease),
+}
+
+/// What the writer does after an event.
+enum Verdict {
+    Continue,
+    /// The shard is sent again, with a newer epoch.
+    Resend(Box<ShardWrite>),
+    /// The extent cannot continue in its group.
+    Broken,
 }
 
 impl<'a, E: Env> ExtentWriter<'a, E> {
@@ -153,74 +182,92 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
     ) -> Result<Written, PutError> {
         let session = self.session;
         let clock = session.env.clock();
-        let geometry = self.group.geometry();
-        let stripes_max = geometry.extent_bytes_max() / geometry.stripe_bytes() as u64;
-        let stripes_max = stripes_max.min(session.extent_stripes_max.load(Ordering::Relaxed));
+        let stripes_max = self.stripes_max();
         let idle = self.limits.idle.clone();
-        let write = |shard: ShardWrite| shard.run(session, idle.limit);
         let mut writes = FuturesUnordered::new();
-        let enter_link =
-            |bytes| session.enter_link(Direction::Put, bytes, idle.limit, || idle.note_progress());
+        // The wait for room on the link. It is terminated while no stripe waits.
         let mut room = pin!(Fuse::terminated());
         loop {
-            self.pop_done();
+            self.release_written_stripes();
+
+            // Send the next stripe of the backlog as soon as the link has room for it.
             let is_full = u64::from(self.progress.begun()) >= stripes_max;
-            let has_room = backlog.has_room(self.window.len()) && !is_full;
-            if let Some(next) = backlog.stripes.front().filter(|_| has_room && room.is_terminated()) {
-                room.set(enter_link(next.len()).fuse());
+            let takes_stripe = backlog.has_room(self.window.len()) && !is_full;
+            if takes_stripe
+                && room.is_terminated()
+                && let Some(next) = backlog.stripes.front()
+            {
+                // A put that waits behind other stripes is not idle, as long as these stripes arrive.
+                let entering =
+                    session.enter_link(Direction::Put, next.len(), idle.limit, || idle.note_progress());
+                room.set(entering.fuse());
             }
+
+            // Decide what to wait for. If there is nothing, the extent ends.
             let now = clock.now();
             self.is_due |= self.limits.due.has_come(now);
-            let read = has_room && backlog.is_empty() && !self.is_due && !stripes.is_terminated();
-            let timer = if !self.window.is_empty() || !room.is_terminated() {
+            let is_sending = !self.window.is_empty() || !room.is_terminated();
+            let is_reading = takes_stripe && backlog.is_empty() && !self.is_due && !stripes.is_terminated();
+            let timer = if is_sending {
                 self.progress.laggards_due(self.limits.timeout)
-            } else if read {
-                self.limits.due.source_timeout(now).map(|patience| now.after(patience))
+            } else if is_reading {
+                self.limits.due.source_timeout(now).map(|timeout| now.after(timeout))
             } else if stripes.is_terminated() && backlog.is_empty() {
                 return self.finish(End::Source);
+            } else if self.is_due {
+                return self.finish(End::Due);
             } else {
-                let end = if self.is_due { End::Due } else { End::Full };
-                return self.finish(end);
+                return self.finish(End::Full);
             };
-            let lease = detour.find(
-                &self.group,
-                self.progress.awaited().filter(|_| self.limits.strategy == Strategy::SeekBetterGroup),
-            );
-            let event = next_event(clock, (stripes, read), room.as_mut(), &mut writes, timer, lease);
-            let broken = match idle.wait(clock, event).await? {
-                Event::Stripe(stripe) => {
-                    backlog.stripes.extend(stripe.transpose()?);
-                    false
+            let better_lease = detour.find(&self.group, self.awaited_for_detour());
+            let event =
+                next_event(clock, stripes, is_reading, room.as_mut(), &mut writes, timer, better_lease);
+
+            let verdict = match idle.wait(clock, event).await? {
+                Event::Stripe(Some(stripe)) => {
+                    backlog.stripes.push_back(stripe?);
+                    Verdict::Continue
                 }
+                Event::Stripe(None) => Verdict::Continue,
                 Event::Room(in_flight) => {
                     if let Some(bytes) = backlog.stripes.pop_front() {
-                        self.begin(bytes, in_flight)?.into_iter().for_each(|shard| writes.push(write(shard)));
+                        for shard in self.begin_stripe(bytes, in_flight)? {
+                            writes.push(shard.run(session, idle.limit));
+                        }
                     }
-                    false
+                    Verdict::Continue
                 }
-                Event::Shard(done) => match self.settle(done).await {
-                    ShardOutcome::Going => false,
-                    ShardOutcome::Again(shard) => {
-                        writes.push(write(*shard));
-                        false
-                    }
-                    ShardOutcome::Broken => true,
-                },
-                Event::Timer if self.window.is_empty() => {
-                    self.is_due = true;
-                    false
-                }
-                Event::Timer => self.give_up_laggards(),
+                Event::Shard(done) => self.settle(done).await,
+                Event::Timer => self.time_out(),
                 Event::Detour(lease) => {
                     self.give_back(backlog);
                     let end = End::Overdue(self.group.id, lease);
                     return self.finish(end);
                 }
             };
-            if broken {
-                self.give_back(backlog);
-                return self.finish_broken();
+            match verdict {
+                Verdict::Continue => {}
+                Verdict::Resend(shard) => writes.push(shard.run(session, idle.limit)),
+                Verdict::Broken => {
+                    self.give_back(backlog);
+                    return self.finish_broken();
+                }
             }
+        }
+    }
+
+    /// The number of stripes at which the extent is full.
+    fn stripes_max(&self) -> u64 {
+        let geometry = self.group.geometry();
+        let format_max = geometry.extent_bytes_max() / geometry.stripe_bytes() as u64;
+        format_max.min(self.session.extent_stripes_max.load(Ordering::Relaxed))
+    }
+
+    /// The shards whose delay would make the put look for a better group.
+    fn awaited_for_detour(&self) -> Option<Awaited> {
+        match self.limits.strategy {
+            Strategy::SeekBetterGroup => self.progress.awaited(),
+            Strategy::StayInGroup => None,
         }
     }
 
@@ -231,24 +278,32 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         }
     }
 
-    /// Encodes a stripe, and returns the shards to send.
-    fn begin(&mut self, bytes: Bytes, in_flight: InFlight<E::Clock>) -> Result<Vec<ShardWrite>, PutError> {
+    /// Encodes a stripe, adds it to the window, and returns the shards to send.
+    fn begin_stripe(
+        &mut self,
+        bytes: Bytes,
+        in_flight: InFlight<E::Clock>,
+    ) -> Result<Vec<ShardWrite>, PutError> {
         let encoded = self.group.codec.encode_with_digests(bytes.clone(), AlignedBuf::uncleared);
         let (encoded, mut checksums, digests) = encoded.map_err(|error| {
             PutError::Invalid(proto::InvalidInput::new(format!("a stripe cannot be encoded: {error}")))
         })?;
         let hint = self.back_references.of_stripe(bytes.len(), &digests);
         self.window.push_back((bytes, in_flight));
+
+        // Slots that have been given up get no shard.
         let (stripe, slots) = self.progress.begin(self.session.env.clock().now());
         let mut shards = encoded.into_shards();
-        let taken = slots.iter().map(|slot| {
+        let mut writes = Vec::with_capacity(slots.len());
+        for slot in slots.iter() {
             let payload = std::mem::take(&mut shards[usize::from(slot.0)]);
             let block_crc32c = std::mem::take(&mut checksums[usize::from(slot.0)]);
-            self.shard(stripe, slot, Unsent { payload, block_crc32c, hint: hint.clone() })
-        });
-        Ok(taken.collect())
+            writes.push(self.shard(stripe, slot, Unsent { payload, block_crc32c, hint: hint.clone() }));
+        }
+        Ok(writes)
     }
 
+    /// Addresses a shard to the disk of its slot, with the epoch that is known now.
     fn shard(&self, stripe: StripeIndex, slot: SlotIndex, shard: Unsent) -> ShardWrite {
         let Unsent { payload, block_crc32c, hint } = shard;
         let place = self.group.place(slot);
@@ -267,8 +322,8 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         ShardWrite { stripe, slot, target: place.target(), call, route, payload }
     }
 
-    /// Releases the stripes that every slot has stored.
-    fn pop_done(&mut self) {
+    /// Releases the stripes that every slot has stored, apart from the slots that have been given up.
+    fn release_written_stripes(&mut self) {
         while self.progress.pop()
             && let Some((bytes, in_flight)) = self.window.pop_front()
         {
@@ -277,98 +332,118 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         }
     }
 
-    async fn settle(&mut self, done: ShardDone) -> ShardOutcome {
+    /// Records the result of a shard's write.
+    async fn settle(&mut self, done: ShardDone) -> Verdict {
         let ShardDone { stripe, slot, epoch, result } = done;
-        let (error, shard) = match result {
-            Ok(()) => {
-                let now = self.session.env.clock().now();
-                self.progress.acknowledged(stripe, slot, now);
-                self.session.suspects().disk_stored(self.group.place(slot).disk, now);
-                return ShardOutcome::Going;
-            }
-            Err(failed) => failed,
+        let Err((error, shard)) = result else {
+            let now = self.session.env.clock().now();
+            self.progress.acknowledged(stripe, slot, now);
+            self.session.suspects().disk_stored(self.group.place(slot).disk, now);
+            return Verdict::Continue;
         };
         if !self.progress.awaits(stripe, slot) {
-            return ShardOutcome::Going;
+            // The slot has been given up already.
+            return Verdict::Continue;
         }
-        if matches!(error.code(), Some(ErrorCode::StaleEpoch | ErrorCode::NotMine))
-            && (self.group.epoch > epoch || self.refresh().await)
-        {
-            return self.after_refresh(stripe, slot, shard);
+
+        // The epoch of a group rises when any of its slots moves, and the nodes of all slots then refuse the old epoch. So such a
+        // refusal is no fault of this disk. The refusal of another shard may have brought the new epoch already.
+        if matches!(error.code(), Some(ErrorCode::StaleEpoch | ErrorCode::NotMine)) {
+            let knows_newer_epoch = self.group.epoch > epoch || self.refresh().await;
+            if knows_newer_epoch {
+                return self.after_refresh(stripe, slot, shard);
+            }
         }
-        self.has_unreachable_node |=
-            matches!(error, CallError::Net { error: NetError::Unreachable { .. }, .. });
+
+        if matches!(error, CallError::Net { error: NetError::Unreachable { .. }, .. }) {
+            self.has_unreachable_node = true;
+        }
         self.session.note_failure(self.group.place(slot), &error);
-        self.fail(stripe, slot, &error.to_string());
+        self.give_up_slot(stripe, slot, &error.to_string());
         self.verdict()
     }
 
     /// Decides about a shard after the group has changed its epoch. Unless the slot moved, the shard is sent to
     /// its disk again, with the new epoch.
-    fn after_refresh(&mut self, stripe: StripeIndex, slot: SlotIndex, shard: Unsent) -> ShardOutcome {
+    fn after_refresh(&mut self, stripe: StripeIndex, slot: SlotIndex, shard: Unsent) -> Verdict {
         match self.verdict() {
-            ShardOutcome::Going if self.progress.awaits(stripe, slot) => {
-                ShardOutcome::Again(Box::new(self.shard(stripe, slot, shard)))
+            Verdict::Continue if self.progress.awaits(stripe, slot) => {
+                Verdict::Resend(Box::new(self.shard(stripe, slot, shard)))
             }
             other => other,
         }
     }
 
-    /// Asks for the current state of the group. Returns false when the answer does not help.
+    /// Asks for the current state of the group. Returns true if the writer has learned a newer epoch.
     async fn refresh(&mut self) -> bool {
         self.refreshes += 1;
         if self.refreshes > REFRESHES_MAX {
             return false;
         }
         let fresh = match self.session.placement(self.group.id, self.limits.idle.limit).await {
-            Ok(fresh) if fresh.epoch > self.group.epoch && fresh.geometry() == self.group.geometry() => fresh,
-            Ok(_) => return false,
+            Ok(fresh) => fresh,
             Err(error) => {
                 self.reasons.push(error.to_string());
                 return false;
             }
         };
+        if fresh.epoch <= self.group.epoch || fresh.geometry() != self.group.geometry() {
+            return false;
+        }
+
+        // A move leaves uncommitted shards behind, so a slot that moved misses the extent from its first stripe on.
         let moved = fresh.changed_since(self.epoch);
-        // Once its stripes are committed, the cluster fills the slot, and a further move does no harm.
-        self.is_due |= !moved.is_empty() && self.limits.due.may_come_early();
         for slot in moved.iter() {
-            self.fail(StripeIndex(0), slot, "the slot moved to another disk");
+            self.give_up_slot(StripeIndex(0), slot, "the slot moved to another disk");
+        }
+        // A further move might leave too few slots. Once the stripes are committed, the cluster fills the slot, and moves do no
+        // harm. So the part ends now.
+        if !moved.is_empty() && self.limits.due.may_come_early() {
+            self.is_due = true;
         }
         self.group = fresh;
         true
     }
 
-    /// Gives up the slots that are too slow. Returns true when the extent cannot continue without them.
-    fn give_up_laggards(&mut self) -> bool {
+    /// Handles [`Event::Timer`].
+    fn time_out(&mut self) -> Verdict {
+        if self.window.is_empty() {
+            // No shard is on its way, so the part has waited for its source.
+            self.is_due = true;
+            return Verdict::Continue;
+        }
         let now = self.session.env.clock().now();
         for (stripe, slot) in self.progress.laggards(self.limits.timeout, now) {
             let address = self.group.place(slot).address.clone();
             let after = self.limits.timeout;
             let error = CallError::TimedOut { address, call: "write-shard", after };
             self.session.note_failure(self.group.place(slot), &error);
-            self.fail(stripe, slot, &error.to_string());
+            self.give_up_slot(stripe, slot, &error.to_string());
         }
-        matches!(self.verdict(), ShardOutcome::Broken)
+        self.verdict()
     }
 
-    fn fail(&mut self, stripe: StripeIndex, slot: SlotIndex, reason: &str) {
+    /// Records that the slot misses this stripe, and gets no later one.
+    fn give_up_slot(&mut self, stripe: StripeIndex, slot: SlotIndex, reason: &str) {
         if self.progress.failed(stripe, slot) {
             let disk = self.group.place(slot).disk;
             self.reasons.push(format!("slot {slot} on disk {disk}: {reason}"));
         }
     }
 
-    /// Decides after a failure whether the extent continues without the slot, or moves to another group. Moving
-    /// costs nothing while all stripes are still in memory.
-    fn verdict(&self) -> ShardOutcome {
-        let all_in_memory = self.progress.done() == 0;
-        let too_few = self.progress.durable() < self.group.min_durable;
-        let is_whole = self.reasons.is_empty();
-        if too_few || (all_in_memory && self.limits.strategy == Strategy::SeekBetterGroup && !is_whole) {
-            ShardOutcome::Broken
-        } else {
-            ShardOutcome::Going
+    /// Decides after a failure whether the extent continues without the slot, or moves to another group.
+    fn verdict(&self) -> Verdict {
+        if self.progress.durable() < self.group.min_durable {
+            return Verdict::Broken;
         }
+        // A missing slot costs a repair, and weakens the object until then. A move avoids that, and adds no extent to the object
+        // while all stripes are still in memory.
+        let has_failure = !self.reasons.is_empty();
+        let is_all_in_memory = self.progress.done() == 0;
+        if has_failure && is_all_in_memory && self.limits.strategy == Strategy::SeekBetterGroup {
+            return Verdict::Broken;
+        }
+        Verdict::Continue
     }
 
     fn finish_broken(self) -> Result<Written, PutError> {
@@ -382,36 +457,35 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         self.finish(end)
     }
 
+    /// Ends the extent after the stripes that have left the window.
     fn finish(self, end: End) -> Result<Written, PutError> {
-        let done = self.progress.done();
-        let missing = self.progress.missing(done);
-        if done > 0 && self.group.slots() - missing.len() < self.group.min_durable {
+        let below_policy = self.group.below_policy;
+        let written_stripes = self.progress.done();
+        if written_stripes == 0 {
+            return Ok(Written { extent: None, below_policy, end });
+        }
+        let missing = self.progress.missing(written_stripes);
+        if !self.group.can_commit_without(missing) {
             // Slots moved after some stripes had left memory, so these stripes cannot be sent again.
             let text = format!("group {} changed {missing:?}", self.group.id);
             return Err(PutError::PlacementChanged(Failure::new(ErrorCode::StaleEpoch, text)));
         }
-        let extent = (done > 0).then(|| wire::Extent {
+        let extent = wire::Extent {
             id: self.id.to_wire(),
             group: self.group.id.0,
             epoch: self.epoch.0,
             length: self.length,
             missing: missing.to_wire(),
-        });
-        Ok(Written { extent, below_policy: self.group.below_policy, end })
+        };
+        Ok(Written { extent: Some(extent), below_policy, end })
     }
 }
 
-/// The consequence of a shard's result.
-enum ShardOutcome {
-    Going,
-    Again(Box<ShardWrite>),
-    Broken,
-}
-
-/// Waits for the next event.
+/// Waits for the next event. Answers that have arrived are handled before the timer and the detour.
 async fn next_event<C, S, F>(
     clock: &C,
-    (stripes, read): (&mut S, bool),
+    stripes: &mut S,
+    is_reading: bool,
     room: impl FusedFuture<Output = InFlight<C>>,
     writes: &mut FuturesUnordered<F>,
     timer: Option<env::Monotonic>,
@@ -427,7 +501,7 @@ where
         biased;
         in_flight = room, if awaits_room => Event::Room(in_flight),
         Some(done) = writes.next(), if !writes.is_empty() => Event::Shard(done),
-        stripe = stripes.next(), if read => Event::Stripe(stripe),
+        stripe = stripes.next(), if is_reading => Event::Stripe(stripe),
         () = clock.sleep_until(timer.unwrap_or_default()), if timer.is_some() => Event::Timer,
         lease = detour => Event::Detour(lease),
     }

@@ -1,5 +1,7 @@
 //! The record of which slots have which stripes of an extent. This module never waits.
 //!
+//! The commit must name every slot that misses a shard of the extent, or the cluster would never repair that shard.
+//!
 //! A slot that fails at stripe `s` misses `s`, and receives no later stripe. The slot has all stripes before
 //! `s`, so it is not missing from an extent that ends before `s`.
 
@@ -29,6 +31,7 @@ pub(super) struct Progress {
     window: VecDeque<Pending>,
 }
 
+/// A stripe that is on its way.
 #[derive(Debug, Default)]
 struct Pending {
     sent_at: Monotonic,
@@ -45,7 +48,7 @@ pub(super) struct Awaited {
     /// The time in which enough other slots have stored the stripe, if they have.
     pub(super) usual: Option<Duration>,
     /// The stripe is the first of its extent.
-    pub(super) is_first: bool,
+    pub(super) is_first_stripe: bool,
 }
 
 impl Progress {
@@ -90,17 +93,15 @@ impl Progress {
         stripe.0 < self.failed_at[usize::from(slot.0)]
     }
 
-    /// Removes the front stripe when all slots that have not been given up have it.
+    /// Removes the front stripe when all slots that have not been given up have it. Returns whether it was removed.
     pub(super) fn pop(&mut self) -> bool {
-        let stripe = self.done;
-        let awaited = self.complete(stripe + 1);
-        let whole =
-            self.window.front().is_some_and(|front| awaited.difference(front.acknowledged).is_empty());
-        if whole {
-            self.window.pop_front();
-            self.done += 1;
+        let Some(front) = self.window.front() else { return false };
+        if !self.laggards_of(self.done, front).is_empty() {
+            return false;
         }
-        whole
+        self.window.pop_front();
+        self.done += 1;
+        true
     }
 
     /// The shards that keep the oldest stripe in memory; `None` if no stripe is on its way.
@@ -109,17 +110,19 @@ impl Progress {
             slots: self.laggards_of(self.done, front),
             sent_at: front.sent_at,
             usual: front.enough_at.map(|at| at.since(front.sent_at)),
-            is_first: self.done == 0,
+            is_first_stripe: self.done == 0,
         })
     }
 
     /// The time at which the next laggards are to be given up. Each slot has the time `timeout` after enough
     /// other slots have the stripe.
     pub(super) fn laggards_due(&self, timeout: Duration) -> Option<Monotonic> {
-        let waiting = (self.done..)
+        let earliest = (self.done..)
             .zip(&self.window)
-            .filter(|(stripe, pending)| !self.laggards_of(*stripe, pending).is_empty());
-        waiting.filter_map(|(_, pending)| pending.enough_at).min().map(|at| at.after(timeout))
+            .filter(|(stripe, pending)| !self.laggards_of(*stripe, pending).is_empty())
+            .filter_map(|(_, pending)| pending.enough_at)
+            .min()?;
+        Some(earliest.after(timeout))
     }
 
     /// The slots to be given up at `now`, each with the first stripe that it misses.
@@ -156,14 +159,16 @@ impl Progress {
 
     /// Slots that miss none of the first `stripes` stripes, as far as is known.
     fn complete(&self, stripes: u32) -> SlotMask {
-        let whole = |slot: &SlotIndex| self.failed_at[usize::from(slot.0)] >= stripes;
-        SlotMask::first(self.slots).iter().filter(whole).collect()
+        let slots = SlotMask::first(self.slots).iter();
+        slots.filter(|slot| self.failed_at[usize::from(slot.0)] >= stripes).collect()
     }
 
+    /// Slots that have neither stored the stripe nor been given up.
     fn laggards_of(&self, stripe: u32, pending: &Pending) -> SlotMask {
         self.complete(stripe + 1).difference(pending.acknowledged)
     }
 
+    /// The stripe, if it is in the window.
     fn pending(&mut self, stripe: StripeIndex) -> Option<&mut Pending> {
         let at = stripe.0.checked_sub(self.done)?;
         self.window.get_mut(usize::try_from(at).ok()?)
