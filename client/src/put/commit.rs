@@ -1,4 +1,9 @@
 //! The commit, which makes the written bytes visible.
+//!
+//! A slot may move to another disk between the write of a shard and the commit. The cluster does not know of the shard yet, so the
+//! shard stays behind. The metadata service therefore refuses a commit that counts such a slot as written. The client then names
+//! the slot as missing, and the cluster repairs it after the commit. If too few slots remain, the put fails, unless its object is
+//! short enough to be still in memory.
 
 use std::collections::btree_map::{BTreeMap, Entry};
 
@@ -9,7 +14,7 @@ use proto::limits::SLOTS_MAX;
 use proto::{Epoch, ErrorCode, Failure, GroupId, Timestamp, Version, wire};
 
 use super::extent::slots_missing;
-use super::{Body, Put};
+use super::{Attempt, Body, LeaseOrigin, Put};
 use crate::error::{Error, PutError};
 use crate::group::Group;
 use crate::object::Receipt;
@@ -32,17 +37,22 @@ impl<E: Env> Put<'_, E> {
                 part: self.part_of(),
                 ..self.new_commit()
             };
-            let facts = body.again.as_ref().and_then(|_| call.s3.clone());
+            // The S3 metadata is copied only if a second attempt may need it.
+            let facts = if body.retained.is_some() { call.s3.clone() } else { None };
             let error = match self.send(call, &mut body.extents).await {
                 Ok(reply) => return Ok((receipt(&reply, &body), reply.versioning())),
                 Err(error) => error,
             };
-            // The bucket may have been created anew, with another profile, since its lease was kept.
-            let may_repeat =
-                matches!(error, PutError::PlacementChanged(_)) || body.is_lease_kept && is_invalid(&error);
+
+            // The lease may be the cause, so later puts ask for a new one.
             self.session.leases().forget(self.tenant, self.bucket);
-            let Some(source) = body.again.take().filter(|_| may_repeat) else { return Err(error) };
-            body = Body { facts, ..self.store(source, false, None).await? };
+            let Some(retained) = body.retained.take() else { return Err(error) };
+            if !new_lease_may_help(&error, retained.lease_origin) {
+                return Err(error);
+            }
+            // The second attempt retains no bytes, so there is no third one.
+            let written_again = self.store(retained.bytes, Attempt::Second, None).await?;
+            body = Body { facts, ..written_again };
         }
     }
 
@@ -81,27 +91,32 @@ impl<E: Env> Put<'_, E> {
     }
 
     /// Adds the slots that moved since their extent was written to the missing slots of the extent.
-    async fn mark_moved(&self, extents: &mut [wire::Extent], failure: &Failure) -> Result<(), PutError> {
-        let changed = || PutError::PlacementChanged(failure.clone());
-        let mut fresh: BTreeMap<u32, Group> = BTreeMap::new();
+    async fn mark_moved(&self, extents: &mut [wire::Extent], refusal: &Failure) -> Result<(), PutError> {
+        // Several extents may be in one group, which is asked for only once.
+        let mut current: BTreeMap<u32, Group> = BTreeMap::new();
         for extent in extents.iter() {
-            if let Entry::Vacant(entry) = fresh.entry(extent.group) {
-                let group = self.session.placement(GroupId(extent.group), self.idle.limit).await;
-                entry.insert(group.map_err(|error| match error {
-                    Error::Unavailable(_) => PutError::Service(error),
-                    _ => changed(),
-                })?);
-            }
+            let Entry::Vacant(entry) = current.entry(extent.group) else { continue };
+            match self.session.placement(GroupId(extent.group), self.idle.limit).await {
+                Ok(group) => entry.insert(group),
+                Err(error @ Error::Unavailable(_)) => return Err(PutError::Service(error)),
+                Err(_) => return Err(PutError::PlacementChanged(refusal.clone())),
+            };
         }
-        let mut is_news = false;
+
+        let mut has_changed = false;
         for extent in extents {
-            let Some(group) = fresh.get(&extent.group) else { continue };
-            let missing = with_moved(extent, group).ok_or_else(changed)?;
-            is_news |= missing != extent.missing;
+            let Some(group) = current.get(&extent.group) else { continue };
+            let Some(missing) = with_moved(extent, group) else {
+                return Err(PutError::PlacementChanged(refusal.clone()));
+            };
+            has_changed |= missing != extent.missing;
             extent.missing = missing;
         }
-        // An unchanged commit would be refused again.
-        if is_news { Ok(()) } else { Err(changed()) }
+        if !has_changed {
+            // An unchanged commit would be refused again.
+            return Err(PutError::PlacementChanged(refusal.clone()));
+        }
+        Ok(())
     }
 }
 
@@ -113,11 +128,19 @@ fn with_moved(extent: &wire::Extent, group: &Group) -> Option<u32> {
     if group.can_commit_without(missing) { Some(missing.to_wire()) } else { None }
 }
 
-/// Returns true if the metadata service refuses the commit as it is.
-fn is_invalid(error: &PutError) -> bool {
-    matches!(error, PutError::Service(Error::Refused(failure)) if failure.code == ErrorCode::InvalidRequest)
+/// Returns true if a commit that has failed with `error` may succeed after the object is written under a new lease.
+fn new_lease_may_help(error: &PutError, lease_origin: LeaseOrigin) -> bool {
+    match error {
+        PutError::PlacementChanged(_) => true,
+        // The bucket may have been created anew, with another profile, since its lease was kept.
+        PutError::Service(Error::Refused(failure)) => {
+            failure.code == ErrorCode::InvalidRequest && lease_origin == LeaseOrigin::Kept
+        }
+        _ => false,
+    }
 }
 
+/// Converts the error of a commit. Callers must be able to tell a refusal from an unknown outcome.
 pub(crate) fn commit_error(error: Error) -> PutError {
     match error {
         Error::Refused(failure) if failure.code == ErrorCode::PreconditionFailed => {

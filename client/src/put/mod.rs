@@ -1,11 +1,23 @@
 //! Putting an object.
 //!
-//! The size of the object decides where [`Put`] stores the bytes: in the commit itself, in a group that
-//! replicates, or in erasure-coded groups, extent after extent. An [`ExtentWriter`] sends the stripes of one
-//! extent. When too few disks store their shards, the stripes that are still in memory begin another extent in
-//! another group. One commit at the end makes the whole object visible. The commit names the slots that miss
-//! shards, including the slots that moved during the put. While shards are overdue, a [`Detour`] looks for a better group.
-//! A slow put commits [`Parts`] on its way.
+//! A put reads its source only once, and keeps only a few stripes in memory. Meanwhile disks may fail, and slots may move to other
+//! disks. The object must still appear whole or not at all. So a put first writes shards to which no metadata refers, and one
+//! commit at its end makes them an object. If the put fails, the nodes drop these shards after their lease has expired.
+//!
+//! A put takes these steps, and the modules are best read in this order:
+//!
+//! 1. [`store`] decides by the size where the bytes go: into the commit itself, to a group that replicates, or to erasure-coded
+//!    groups. It asks for a [`lease`], which offers such groups.
+//! 2. [`sequence`] writes the object extent after extent, and [`choice`] picks the group of each.
+//! 3. [`extent`] encodes the stripes of one extent, and [`shard`] sends each shard to its disk. [`progress`] records which slots
+//!    have which stripes.
+//! 4. [`commit`] makes the object visible. It names the slots that miss shards, including those that moved during the put.
+//!
+//! Three modules handle the cases in which that is not enough:
+//!
+//! - When too few disks store their shards, the stripes in memory begin another extent in another group. [`retries`] limits that.
+//! - While shards are overdue, [`detour`] looks for a better group.
+//! - A slow put would outlast its lease, so it commits [`parts`] on its way.
 
 mod back_references;
 mod backlog;
@@ -47,31 +59,56 @@ pub(crate) struct Put<'a, E: Env> {
     session: &'a Arc<Session<E>>,
     tenant: &'a TenantName,
     bucket: &'a BucketName,
+    /// The owner of the memory for the stripes, if many transfers share it.
     lender: Option<Arc<dyn Lender>>,
     key: &'a ObjectKey,
     options: PutOptions,
+    /// The upload and the part number, if the caller puts one part of its own upload.
     part: Option<(CommandId, u32)>,
+    /// See [`Self::encrypted`].
     encryption: Bytes,
     purpose: Purpose,
     idle: Idle,
 }
 
+/// A short object is written a second time if the cluster refuses its first commit because of the places of its shards.
+#[derive(Clone, Copy)]
+enum Attempt {
+    First,
+    Second,
+}
+
 /// The written bytes of an object.
 #[derive(Default)]
 struct Body {
+    /// The bytes of an object that is stored in its commit.
     inline: Bytes,
     /// The extents that are not committed yet.
     extents: Vec<wire::Extent>,
-    /// The missing slots of the other extents.
+    /// The missing slots of the extents that are committed as parts.
     slots_missing: usize,
+    /// An extent is in a group that violates the failure domain of its profile.
     below_policy: bool,
     size: u64,
     crc32c: u32,
     facts: Option<wire::S3Facts>,
-    /// The bytes of a short object, until they have been written a second time.
-    again: Option<VecDeque<Bytes>>,
-    /// Whether an earlier put has requested the lease.
-    is_lease_kept: bool,
+    /// Present only after the first attempt of a short object.
+    retained: Option<Retained>,
+}
+
+/// The bytes of a short object, which stay in memory for a second attempt.
+struct Retained {
+    bytes: VecDeque<Bytes>,
+    /// The lease under which the first attempt was written.
+    lease_origin: LeaseOrigin,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LeaseOrigin {
+    /// This put has requested the lease.
+    Requested,
+    /// An earlier put has requested the lease, and the session has kept it.
+    Kept,
 }
 
 impl Body {
@@ -122,10 +159,10 @@ impl<'a, E: Env> Put<'a, E> {
         S: Source,
         F: Future<Output = Result<Option<wire::S3Facts>, SourceError>> + Send,
     {
-        let mut body = self.store(source, true, parts.as_mut()).await?;
-        body.facts = self.moving(async { Ok(facts.await?) }).await?;
+        let mut body = self.store(source, Attempt::First, parts.as_mut()).await?;
+        body.facts = self.within_idle_limit(async { Ok(facts.await?) }).await?;
         match parts.filter(Parts::has_upload) {
-            // Few puts get here, so the others need no room for this future.
+            // The put has committed parts, or continues an upload. Few puts get here, so the others need no room for this future.
             Some(parts) => Box::pin(parts.complete(&self, body)).await,
             None => self.commit(body).await,
         }
@@ -137,8 +174,8 @@ impl<'a, E: Env> Put<'a, E> {
         purpose: Purpose,
         source: S,
     ) -> Result<Stored, PutError> {
-        let Body { inline, extents, size, crc32c, .. } =
-            Self { purpose, ..self }.store(source, true, None).await?;
+        let put = Self { purpose, ..self };
+        let Body { inline, extents, size, crc32c, .. } = put.store(source, Attempt::First, None).await?;
         Ok(Stored { inline, extents, size, crc32c })
     }
 
@@ -146,8 +183,8 @@ impl<'a, E: Env> Put<'a, E> {
         self.part.map(|(upload, number)| wire::PartOf { upload: upload.to_wire(), number })
     }
 
-    /// Waits for `work` within the idle limit.
-    async fn moving<T: Send>(
+    /// Waits for `work`, and fails if the put makes no progress for its timeout.
+    async fn within_idle_limit<T: Send>(
         &self,
         work: impl Future<Output = Result<T, PutError>> + Send,
     ) -> Result<T, PutError> {

@@ -56,7 +56,7 @@ impl<S: StripeStream> Stripes<'_, S> {
     /// Waits until the backlog has a stripe. Returns false at the end of the source. Dropping the future loses nothing.
     pub(super) async fn has_more<E: Env>(&mut self, put: &Put<'_, E>) -> Result<bool, PutError> {
         if self.backlog.is_empty() {
-            let next = put.moving(async { self.stream.next().await.transpose() }).await?;
+            let next = put.within_idle_limit(async { self.stream.next().await.transpose() }).await?;
             self.backlog.stripes.extend(next);
         }
         Ok(!self.backlog.is_empty())
