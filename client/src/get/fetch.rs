@@ -33,7 +33,7 @@ pub(crate) struct Fetched {
     /// A place answered that it does not have the slot, so the plan is outdated.
     pub(crate) is_stale: bool,
     /// The stripe may be readable a moment later, because enough of the failures are temporary.
-    pub(crate) may_pass: bool,
+    pub(crate) is_temporary: bool,
 }
 
 /// Bytes, with the verified checksums of the blocks with which they begin. Reconstructed bytes have none.
@@ -85,13 +85,13 @@ impl<E: Env> Fetch<E> {
                     return Fetched {
                         result: made.map(|pieces| with_checksums(pieces, &answers)),
                         is_stale,
-                        may_pass: false,
+                        is_temporary: false,
                     };
                 }
                 Step::Lost => {
-                    let may_pass = read.would_do_with(passing);
+                    let is_temporary = read.would_do_with(passing);
                     let result = Err(self.undecodable(read.reachable().len(), reasons));
-                    return Fetched { result, is_stale, may_pass };
+                    return Fetched { result, is_stale, is_temporary };
                 }
             }
             match next_event(clock, &mut calls, hedge_at, deadline).await {
@@ -116,7 +116,7 @@ impl<E: Env> Fetch<E> {
                     read.slow().iter().for_each(|slot| self.session.note_slow(group.place(slot)));
                     let reasons = Reasons::from_iter(reasons);
                     let result = Err(GetError::DeadlineExceeded { after: self.timeout, reasons });
-                    return Fetched { result, is_stale, may_pass: false };
+                    return Fetched { result, is_stale, is_temporary: false };
                 }
             }
         }

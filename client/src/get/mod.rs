@@ -1,12 +1,18 @@
 //! Getting an object.
 //!
-//! A [`Plan`] names the next part of a stripe to fetch. A task of its own fetches each part, so that a slow
-//! reader delays only itself. The stream returns the parts in order and computes the checksum of the object.
-//! Each returned block was verified. The last piece of a whole object is held back until the checksum of the
-//! object has been found correct.
+//! A get must return correct bytes or an error, although disks fail, slots move and other clients replace the object meanwhile. It
+//! holds no lock. So it reads by a [`Plan`], which has the places of the bytes at one moment, and asks for a new plan when these
+//! places fail.
+//!
+//! 1. [`plan`] names the next part of a stripe to fetch.
+//! 2. [`under_way`] gives each part a task of its own, so that a slow reader delays only itself.
+//! 3. [`fetch`] reads and verifies the blocks of the part, from the shards that [`stripe`] chooses.
+//! 4. [`ObjectStream`] returns the parts in order, and computes the checksum of the object. The last piece of a whole object is held
+//!    back until that checksum has been found correct.
 
 mod fetch;
 mod plan;
+mod retries;
 mod stripe;
 mod under_way;
 
@@ -31,6 +37,7 @@ use crate::options::GetOptions;
 use crate::session::Session;
 use fetch::{Fetch, Fetched, Verified};
 use plan::{EXTENTS_ASKED, Piece, Plan};
+use retries::Retries;
 use under_way::{Fetching, Source, UnderWay};
 
 /// A range of at most this length in one stripe is fetched without a task, since nothing can be read ahead.
@@ -50,6 +57,7 @@ const REFRESHES_MAX: u32 = 16;
 /// Dropping the stream stops all its reads.
 pub struct ObjectStream<E: Env> {
     session: Arc<Session<E>>,
+    /// The request for a new plan.
     call: wire::GetObject,
     tag: TenantTag,
     options: GetOptions,
@@ -58,6 +66,7 @@ pub struct ObjectStream<E: Env> {
     range: Range<u64>,
     /// Offset in the object up to which the bytes have been requested.
     fetched_to: u64,
+    /// The parts from `arrived_to` to `fetched_to`, in order.
     under_way: VecDeque<UnderWay<E>>,
     window: Window,
     /// The time at which the part that the reader is taking has become ready.
@@ -66,18 +75,24 @@ pub struct ObjectStream<E: Env> {
     ready: VecDeque<Bytes>,
     /// Offset in the object up to which the bytes have been returned or are in `ready`.
     arrived_to: u64,
+    /// The checksum of the bytes that have arrived.
     crc32c: Crc32c,
-    /// The stream may not change to another version, as after its first piece.
-    is_pinned: bool,
-    /// The stream does not follow a recoding.
-    keeps_extents: bool,
+    binding: Binding,
     ended: bool,
-    replans: u32,
-    /// The time since which the front part has failed to arrive.
-    trouble_since: Option<Monotonic>,
-    /// The last error of the front part.
-    last_trouble: Option<GetError>,
+    retries: Retries,
+    /// Number of new plans that were requested although their stripe had arrived.
     refreshes: u32,
+}
+
+/// What a new plan must have in common with the current one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Binding {
+    /// The reader has seen no byte yet, so the stream may begin again with a newer version.
+    Free,
+    /// The stream stays on its version, and fails if that version is gone.
+    Version,
+    /// The stream also stays on its extents, so it does not follow a recoding.
+    Extents,
 }
 
 impl<E: Env> fmt::Debug for ObjectStream<E> {
@@ -123,13 +138,17 @@ impl<E: Env> ObjectStream<E> {
             exact::find(key, (selection.version, false), ask, |found| &found.0.object).await?
         };
         let ObjectInfo { version, size, .. } = plan.object.info;
-        if let Some(expected) = selection.if_version.filter(|expected| *expected != version) {
+        if let Some(expected) = selection.if_version
+            && expected != version
+        {
             let text = format!("{key:?} has version {version}, not {expected}");
             return Err(Error::Refused(Failure::new(ErrorCode::PreconditionFailed, text)).into());
         }
-        options.range = selection.suffix.map(|bytes| size.saturating_sub(bytes)..size).or(options.range);
+        if let Some(bytes) = selection.suffix {
+            options.range = Some(size.saturating_sub(bytes)..size);
+        }
         let mut stream = Self::planned(session, TenantTag::of(tenant), call, plan, options)?;
-        stream.is_pinned = true;
+        stream.binding = Binding::Version;
         Ok(stream)
     }
 
@@ -143,15 +162,15 @@ impl<E: Env> ObjectStream<E> {
         options: GetOptions,
     ) -> Result<Self, GetError> {
         let tag = TenantTag::of(&call.tenant.parse().map_err(Error::from)?);
-        Self::planned(session, tag, call, Plan::parse(reply, extents_max).map_err(Error::from)?, options)
+        let plan = Plan::parse(reply, extents_max).map_err(Error::from)?;
+        Self::planned(session, tag, call, plan, options)
     }
 
     /// Reads only the version and the extents with which the stream was opened, as a check of older metadata has to. The stream
     /// still follows slots that have moved. Its first answer must name all extents.
     #[must_use]
     pub fn keep_extents(mut self) -> Self {
-        self.is_pinned = true;
-        self.keeps_extents = true;
+        self.binding = Binding::Extents;
         self
     }
 
@@ -185,12 +204,9 @@ impl<E: Env> ObjectStream<E> {
             offered_at: None,
             ready: VecDeque::new(),
             crc32c: Crc32c::new(),
-            is_pinned: false,
-            keeps_extents: false,
+            binding: Binding::Free,
             ended: false,
-            replans: 0,
-            trouble_since: None,
-            last_trouble: None,
+            retries: Retries::default(),
             refreshes: 0,
         })
     }
@@ -220,8 +236,8 @@ impl<E: Env> ObjectStream<E> {
     pub fn narrow(&mut self, range: Range<u64>) -> Result<(), GetError> {
         self.range = self.plan.range(Some(&range))?;
         self.options.range = Some(range);
-        (self.fetched_to, self.arrived_to) = (self.range.start, self.range.start);
-        self.under_way.clear();
+        self.arrived_to = self.range.start;
+        self.cancel_fetches();
         self.ready.clear();
         Ok(())
     }
@@ -244,11 +260,18 @@ impl<E: Env> ObjectStream<E> {
     /// See [`GetError`]. The bytes that were returned before an error are correct, but incomplete.
     pub async fn next(&mut self) -> Result<Option<Bytes>, GetError> {
         let next = self.advance().await;
-        self.is_pinned |= matches!(next, Ok(Some(_)));
-        if !matches!(next, Ok(Some(_))) {
-            self.ended = true;
-            self.under_way.clear();
-            self.ready.clear();
+        match &next {
+            Ok(Some(_)) => {
+                // The reader has bytes of this version now, and must not get the rest from another one.
+                if self.binding == Binding::Free {
+                    self.binding = Binding::Version;
+                }
+            }
+            Ok(None) | Err(_) => {
+                self.ended = true;
+                self.under_way.clear();
+                self.ready.clear();
+            }
         }
         next
     }
@@ -259,44 +282,30 @@ impl<E: Env> ObjectStream<E> {
                 return Ok(Some(piece));
             }
             self.start_fetching().await?;
-            if self.under_way.is_empty() && self.fetched_to < self.range.end {
-                self.read_on().await?;
+            let Some(front) = self.under_way.front_mut() else {
+                if self.fetched_to >= self.range.end {
+                    return Ok(None);
+                }
+                // The plan ends before the range does.
+                self.plan_further().await?;
                 continue;
-            }
-            let Some(front) = self.under_way.front_mut() else { return Ok(None) };
-            let Fetched { result, is_stale, may_pass } = front.wait().await;
+            };
+
+            let Fetched { result, is_stale, is_temporary } = front.wait().await;
             match result {
                 Ok(pieces) => {
                     self.arrived(pieces)?;
-                    (self.replans, self.trouble_since, self.last_trouble) = (0, None, None);
-                    let is_all = self.arrived_to >= self.range.end;
-                    if is_stale && !is_all && self.refreshes < REFRESHES_MAX {
+                    self.retries = Retries::default();
+                    // Other shards have made up for a place that has lost its slot. With a new plan, the next stripes need not
+                    // ask that place in vain.
+                    let has_more = self.arrived_to < self.range.end;
+                    if is_stale && has_more && self.refreshes < REFRESHES_MAX {
                         self.refreshes += 1;
                         self.replan().await?;
                     }
                 }
                 Err(error) if error.remedy() == Remedy::Retry => {
-                    // The caller may drop this future, and the failed part must not be awaited again.
-                    self.under_way.clear();
-                    self.fetched_to = self.arrived_to;
-                    let error = self.explained(error);
-                    if self.left().is_zero() {
-                        return Err(error);
-                    }
-                    tracing::debug!(%error, is_stale, "stripe did not come: asking where it lies");
-                    let is_news = self.replan().await?;
-                    let at_once = (is_news || is_stale) && self.replans < REPLANS_MAX;
-                    if !at_once && !may_pass {
-                        return Err(error);
-                    }
-                    if !at_once {
-                        self.pause().await;
-                    }
-                    if self.left() < ATTEMPT_MIN {
-                        return Err(error);
-                    }
-                    self.replans += 1;
-                    self.last_trouble = Some(error);
+                    self.prepare_retry(error, is_stale, is_temporary).await?;
                 }
                 Err(error) => return Err(error),
             }
@@ -304,31 +313,57 @@ impl<E: Env> ObjectStream<E> {
         Ok(None)
     }
 
-    /// Chooses the error to report. The last attempt may have had too little time to learn a reason; then the
-    /// error of the attempt before it is reported.
-    fn explained(&mut self, error: GetError) -> GetError {
-        match (error, self.last_trouble.take()) {
-            (GetError::DeadlineExceeded { reasons, .. }, Some(before)) if reasons.lines().is_empty() => {
-                before
-            }
-            (GetError::DeadlineExceeded { reasons, .. }, _) => {
-                GetError::DeadlineExceeded { after: self.timeout, reasons }
-            }
-            (error, _) => error,
+    /// Prepares another attempt for the front part, which has failed with `error`. Returns an error if no further attempt would
+    /// help. The flags are those of [`Fetched`].
+    async fn prepare_retry(
+        &mut self,
+        error: GetError,
+        is_stale: bool,
+        is_temporary: bool,
+    ) -> Result<(), GetError> {
+        // The caller may drop this future, and the failed part must not be awaited again.
+        self.cancel_fetches();
+        let error = self.retries.most_telling(error, self.timeout);
+        if self.time_left().is_zero() {
+            return Err(error);
         }
+
+        tracing::debug!(%error, is_stale, "stripe did not come: asking where it lies");
+        let has_new_places = self.replan().await?;
+        let was_plan_outdated = has_new_places || is_stale;
+        let retries_at_once = was_plan_outdated && self.retries.count() < REPLANS_MAX;
+        if !retries_at_once {
+            // The same places would fail again, unless their failures pass.
+            if !is_temporary {
+                return Err(error);
+            }
+            self.pause().await;
+        }
+
+        if self.time_left() < ATTEMPT_MIN {
+            return Err(error);
+        }
+        self.retries.note_retry(error);
+        Ok(())
     }
 
-    /// The remaining time of the front stripe, which has failed to arrive at the first attempt.
-    fn left(&mut self) -> Duration {
+    /// The remaining time of the front part, which has failed to arrive at the first attempt.
+    fn time_left(&mut self) -> Duration {
         let now = self.session.env.clock().now();
-        let since = *self.trouble_since.get_or_insert(now);
-        since.after(self.timeout).since(now)
+        self.retries.time_left(now, self.timeout)
     }
 
     /// Pauses before the next attempt, since failed places may recover soon. The pause grows with each attempt.
     async fn pause(&mut self) {
-        let pause = BACK_OFF.jittered(self.replans, self.session.env.rng()).min(self.left());
+        let pause = BACK_OFF.jittered(self.retries.count(), self.session.env.rng());
+        let pause = pause.min(self.time_left());
         self.session.env.clock().sleep(pause).await;
+    }
+
+    /// Stops all fetches. The next ones begin behind the bytes that have arrived.
+    fn cancel_fetches(&mut self) {
+        self.under_way.clear();
+        self.fetched_to = self.arrived_to;
     }
 
     /// Takes the bytes of the front part, which has arrived.
@@ -341,6 +376,7 @@ impl<E: Env> ObjectStream<E> {
         self.arrived_to = part.start + part.length;
         self.offered_at = Some(self.session.env.clock().now());
         if self.arrived_to >= self.range.end {
+            // A slow reader may keep the last part for long, so the memory for further stripes goes back now.
             self.window.keep_only(part.memory.arrived_bytes);
         }
         for (piece, block_checksums) in pieces {
@@ -355,7 +391,8 @@ impl<E: Env> ObjectStream<E> {
     fn take_ready(&mut self) -> Result<Option<Bytes>, GetError> {
         let is_last = self.ready.len() == 1 && self.arrived_to == self.range.end;
         let is_whole = self.range == (0..self.plan.object.info.size);
-        let (expected, found) = (self.plan.object.info.crc32c, self.crc32c.finish());
+        let expected = self.plan.object.info.crc32c;
+        let found = self.crc32c.finish();
         if is_last && is_whole && found != expected {
             let text = format!("CRC-32C {found:#010x} of the whole, expected {expected:#010x}");
             return Err(GetError::Damaged(text));
@@ -365,43 +402,52 @@ impl<E: Env> ObjectStream<E> {
 
     /// Starts reads until the window is full. The reader has taken all parts that have arrived.
     async fn start_fetching(&mut self) -> Result<(), Error> {
-        let reader_took = self.offered_at.take().map(|at| self.session.env.clock().now().since(at));
-        let stripes_max = self.window.stripes_for_reader(reader_took.unwrap_or_default());
-        let mut held: u64 = self.under_way.iter().map(|part| part.memory.fetched_bytes).sum();
+        let reader_took = match self.offered_at.take() {
+            Some(offered_at) => self.session.env.clock().now().since(offered_at),
+            None => Duration::ZERO,
+        };
+        let stripes_max = self.window.stripes_for_reader(reader_took);
+        let mut held_bytes: u64 = self.under_way.iter().map(|part| part.memory.fetched_bytes).sum();
         while self.under_way.len() < stripes_max {
             let Some((piece, length)) = self.plan.next(self.fetched_to..self.range.end) else { break };
             let memory = piece.footprint();
+            // The stream needs one part to make progress, and waits for its memory. It reads ahead only if memory is to spare.
             if self.under_way.is_empty() {
                 self.window.reserve(memory.fetched_bytes).await?;
-            } else if !self.window.covers(held + memory.fetched_bytes) {
+            } else if !self.window.covers(held_bytes + memory.fetched_bytes) {
                 break;
             }
-            held += memory.fetched_bytes;
-            let source = match piece {
-                Piece::Inline(bytes) => Source::Here(bytes),
-                Piece::Stripe(extent, part) => {
-                    let (session, tag) = (self.session.clone(), self.tag);
-                    let timeout = self.trouble_since.map_or(self.timeout, |_| self.left());
-                    let fetch = Fetch { session, extent, part, tag, timeout };
-                    if length <= DIRECT_BYTES_MAX && length == self.range.end - self.range.start {
-                        Source::Direct(Mutex::new(Box::pin(fetch.run())))
-                    } else {
-                        Source::Task(Fetching::start(fetch))
-                    }
-                }
-            };
+            held_bytes += memory.fetched_bytes;
+            let source = self.request(piece, length);
             self.under_way.push_back(UnderWay { start: self.fetched_to, length, memory, source });
             self.fetched_to += length;
         }
         // The memory of the parts that the reader has taken goes back, unless further parts use it.
-        self.window.covers(held);
+        self.window.covers(held_bytes);
         Ok(())
     }
 
+    /// Begins to fetch a piece of `length` bytes.
+    fn request(&mut self, piece: Piece, length: u64) -> Source<E> {
+        let (extent, part) = match piece {
+            Piece::Inline(bytes) => return Source::Here(bytes),
+            Piece::Stripe(extent, part) => (extent, part),
+        };
+        let timeout = if self.retries.has_failed() { self.time_left() } else { self.timeout };
+        let fetch = Fetch { session: self.session.clone(), extent, part, tag: self.tag, timeout };
+        let is_whole_range = length == self.range.end - self.range.start;
+        if is_whole_range && length <= DIRECT_BYTES_MAX {
+            Source::Direct(Mutex::new(Box::pin(fetch.run())))
+        } else {
+            Source::Task(Fetching::start(fetch))
+        }
+    }
+
     /// Asks for the places of the next bytes of an object that has many extents.
-    async fn read_on(&mut self) -> Result<(), GetError> {
+    async fn plan_further(&mut self) -> Result<(), GetError> {
         let located = self.plan.located.clone();
         self.replan().await?;
+        // Without this check, the stream would ask for the same plan for ever.
         if self.plan.located == located && !located.contains(&self.fetched_to) {
             let text = format!("nobody says where byte {} lies", self.fetched_to);
             return Err(GetError::Damaged(text));
@@ -413,34 +459,44 @@ impl<E: Env> ObjectStream<E> {
     /// true when something has changed.
     async fn replan(&mut self) -> Result<bool, GetError> {
         let version = self.plan.object.info.version;
+        let needs_version = self.binding != Binding::Free;
         self.call.from = self.arrived_to;
-        if self.is_pinned && self.plan.object.is_named {
+        if needs_version && self.plan.object.is_named {
             // The bytes of a named version are kept even if another version has replaced it.
             self.call.version = version.0;
         }
         let plan = match ask_plan(&self.session, self.call.clone(), self.timeout).await {
             Ok(plan) => plan,
-            Err(GetError::NoSuchObject(_)) if self.is_pinned => return Err(GetError::Changed { version }),
+            Err(GetError::NoSuchObject(_)) if needs_version => return Err(GetError::Changed { version }),
             Err(error) => return Err(error),
         };
-        let is_same = plan.object.info.version == version;
-        if !is_same && self.is_pinned {
-            return Err(GetError::Changed { version });
+
+        if plan.object.info.version != version {
+            if needs_version {
+                return Err(GetError::Changed { version });
+            }
+            self.begin_again_with(plan)?;
+            return Ok(true);
         }
-        if self.keeps_extents && !self.plan.has_extents_of(&plan) {
+        if self.binding == Binding::Extents && !self.plan.has_extents_of(&plan) {
+            // The object has been recoded. The stream continues with its old plan.
             return Ok(false);
         }
-        let is_news = !is_same || plan.differs(&self.plan);
+        let has_new_places = plan.differs(&self.plan);
         self.plan = plan;
-        if !is_same {
-            self.range = self.plan.range(self.options.range.as_ref())?;
-            self.arrived_to = self.range.start;
-            self.crc32c = Crc32c::new();
-            self.ready.clear();
-        }
-        self.under_way.clear();
-        self.fetched_to = self.arrived_to;
-        Ok(is_news)
+        self.cancel_fetches();
+        Ok(has_new_places)
+    }
+
+    /// Changes to another version of the object. The reader must not have seen any byte of the old one.
+    fn begin_again_with(&mut self, plan: Plan) -> Result<(), GetError> {
+        self.plan = plan;
+        self.range = self.plan.range(self.options.range.as_ref())?;
+        self.arrived_to = self.range.start;
+        self.crc32c = Crc32c::new();
+        self.ready.clear();
+        self.cancel_fetches();
+        Ok(())
     }
 }
 

@@ -18,8 +18,11 @@ pub(super) struct UnderWay<E: Env> {
     pub(super) source: Source<E>,
 }
 
+/// Where the bytes of a part come from.
 pub(super) enum Source<E: Env> {
+    /// The bytes came with the metadata.
     Here(Bytes),
+    /// A task fetches the part, also while the reader does not ask for it.
     Task(Fetching<E>),
     /// The reader fetches the part itself. The mutex only keeps the stream `Sync`.
     Direct(Mutex<BoxFuture<'static, Fetched>>),
@@ -40,17 +43,16 @@ impl<E: Env> Drop for Fetching<E> {
 impl<E: Env> UnderWay<E> {
     /// Waits for the part. Dropping the future loses nothing.
     pub(super) async fn wait(&mut self) -> Fetched {
-        match &mut self.source {
-            Source::Here(bytes) => {
-                Fetched { result: Ok(vec![(bytes.clone(), Vec::new())]), is_stale: false, may_pass: false }
-            }
-            Source::Direct(fetch) => fetch.get_mut().await,
-            Source::Task(fetching) => (&mut fetching.result).await.unwrap_or_else(|_| Fetched {
-                result: Err(GetError::Damaged("the host is stopping".to_owned())),
-                is_stale: false,
-                may_pass: false,
-            }),
-        }
+        let result = match &mut self.source {
+            Source::Here(bytes) => Ok(vec![(bytes.clone(), Vec::new())]),
+            Source::Direct(fetch) => return fetch.get_mut().await,
+            Source::Task(fetching) => match (&mut fetching.result).await {
+                Ok(fetched) => return fetched,
+                // The task was dropped before it had a result.
+                Err(_) => Err(GetError::Damaged("the host is stopping".to_owned())),
+            },
+        };
+        Fetched { result, is_stale: false, is_temporary: false }
     }
 }
 
