@@ -1,4 +1,8 @@
 //! Fetching a part of one stripe.
+//!
+//! A dead disk often gives no error, and a get must not wait for its timeout. So after a short delay the fetch *hedges*: it asks
+//! further shards, and uses those that arrive first. [`StripeRead`] decides which shards to ask. This module sends the requests,
+//! verifies the answers, and keeps the time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,8 +49,10 @@ type Answer = (SlotIndex, Blocks, Result<Verified, CallError>);
 /// The event that ended a wait.
 enum Event {
     Answer(Answer),
+    /// The slots that have not answered yet count as slow.
     Hedge,
-    Over,
+    /// The time of the fetch is over.
+    Deadline,
 }
 
 impl<E: Env> Fetch<E> {
@@ -55,7 +61,8 @@ impl<E: Env> Fetch<E> {
     pub(crate) async fn run(self) -> Fetched {
         let in_flight =
             self.session.enter_link(Direction::Get, self.part.range.len(), self.timeout, || {}).await;
-        let fetched = self.read_stripe(in_flight.since.after(self.timeout), in_flight.has_waited).await;
+        let deadline = in_flight.since.after(self.timeout);
+        let fetched = self.read_stripe(deadline, in_flight.has_waited).await;
         if fetched.result.is_ok() {
             in_flight.arrive();
         }
@@ -68,28 +75,31 @@ impl<E: Env> Fetch<E> {
         let slots = SlotMask::first(group.slots()).iter();
         let qualities: Vec<PlaceQuality> = slots.map(|slot| self.quality(slot)).collect();
         let mut read = StripeRead::new(&group.codec, &self.part, &qualities);
-        let (mut reasons, mut answers) = (Vec::new(), Vec::new());
-        let (mut is_stale, mut passing) = (false, SlotMask::EMPTY);
+        let mut reasons = Vec::new();
+        let mut answers = Vec::new();
+        let mut is_stale = false;
+        let mut failed_temporarily = SlotMask::EMPTY;
         let mut calls = FuturesUnordered::new();
         let mut hedge_at = deadline;
         loop {
             match read.step() {
                 Step::Ask(asks) => {
-                    asks.into_iter().for_each(|(slot, blocks)| calls.push(self.ask(slot, blocks, deadline)));
-                    hedge_at = clock.now().after(self.session.latencies().hedge_delay(is_link_full));
+                    for (slot, blocks) in asks {
+                        calls.push(self.ask(slot, blocks, deadline));
+                    }
+                    hedge_at = self.next_hedge(is_link_full);
                 }
                 Step::Wait => {}
                 Step::Done => {
-                    read.slow().iter().for_each(|slot| self.session.note_slow(group.place(slot)));
-                    let made = read.assemble().map_err(|error| GetError::Damaged(error.to_string()));
-                    return Fetched {
-                        result: made.map(|pieces| with_checksums(pieces, &answers)),
-                        is_stale,
-                        is_temporary: false,
+                    self.note_slow_places(&read);
+                    let result = match read.assemble() {
+                        Ok(pieces) => Ok(with_checksums(pieces, &answers)),
+                        Err(error) => Err(GetError::Damaged(error.to_string())),
                     };
+                    return Fetched { result, is_stale, is_temporary: false };
                 }
                 Step::Lost => {
-                    let is_temporary = read.would_do_with(passing);
+                    let is_temporary = read.would_do_with(failed_temporarily);
                     let result = Err(self.undecodable(read.reachable().len(), reasons));
                     return Fetched { result, is_stale, is_temporary };
                 }
@@ -101,24 +111,38 @@ impl<E: Env> Fetch<E> {
                 }
                 Event::Answer((slot, _, Err(error))) => {
                     is_stale |= is_stale_answer(&error, group.place(slot));
-                    if may_pass(&error) {
-                        passing.insert(slot);
+                    if is_temporary_error(&error) {
+                        failed_temporarily.insert(slot);
                     }
                     read.failed(slot);
                     reasons.push(format!("slot {slot} on disk {}: {error}", group.place(slot).disk));
                 }
                 Event::Hedge => {
                     read.hedge();
-                    hedge_at = clock.now().after(self.session.latencies().hedge_delay(is_link_full));
+                    hedge_at = self.next_hedge(is_link_full);
                 }
-                Event::Over => {
+                Event::Deadline => {
+                    // All slots that have not answered by now are slow.
                     read.hedge();
-                    read.slow().iter().for_each(|slot| self.session.note_slow(group.place(slot)));
+                    self.note_slow_places(&read);
                     let reasons = Reasons::from_iter(reasons);
                     let result = Err(GetError::DeadlineExceeded { after: self.timeout, reasons });
                     return Fetched { result, is_stale, is_temporary: false };
                 }
             }
+        }
+    }
+
+    /// The time at which the requests that are sent now count as slow.
+    fn next_hedge(&self, is_link_full: bool) -> Monotonic {
+        let now = self.session.env.clock().now();
+        now.after(self.session.latencies().hedge_delay(is_link_full))
+    }
+
+    /// Tells the session which places were slow, so that the next stripes do not wait for them again.
+    fn note_slow_places(&self, read: &StripeRead) {
+        for slot in read.slow().iter() {
+            self.session.note_slow(self.extent.group.place(slot));
         }
     }
 
@@ -150,6 +174,7 @@ impl<E: Env> Fetch<E> {
         (slot, blocks, result)
     }
 
+    /// Reads the blocks from one disk, and verifies them.
     async fn read(
         &self,
         slot: SlotIndex,
@@ -179,7 +204,8 @@ impl<E: Env> Fetch<E> {
         let trip = self.session.lanes.choose(self.session.party.as_ref(), &target.address, bytes);
         let reply = trip.caller.call(target, request.into_call(), Vec::new(), left).await?;
         let (head, payload) = reply.of::<wire::ReadShard>()?;
-        Ok((check(&head, payload, blocks, self.part.shard_bytes, self.tag)?, head.block_crc32c))
+        let payload = check(&head, payload, blocks, self.part.shard_bytes, self.tag)?;
+        Ok((payload, head.block_crc32c))
     }
 
     fn quality(&self, slot: SlotIndex) -> PlaceQuality {
@@ -189,7 +215,7 @@ impl<E: Env> Fetch<E> {
         } else if place.health != Health::Up || self.session.is_suspect(place) {
             PlaceQuality::Suspect
         } else if place.is_incomplete {
-            PlaceQuality::Hollow
+            PlaceQuality::Incomplete
         } else {
             PlaceQuality::Good
         }
@@ -206,15 +232,26 @@ impl<E: Env> Fetch<E> {
     }
 }
 
-/// Gives each piece the checksums of the answer in whose memory it begins. So the checksum of the object is about the bytes that
-/// are returned, even if the wrong ones were chosen.
+/// Gives each piece the verified checksums of its blocks, so that the checksum of the object needs no second pass over the bytes.
 fn with_checksums(pieces: Vec<Bytes>, answers: &[Verified]) -> Vec<Verified> {
-    let verified = |piece: Bytes| {
-        let answer =
-            answers.iter().find(|(bytes, _)| bytes.as_ptr() == piece.as_ptr() && bytes.len() >= piece.len());
-        (piece, answer.map(|(_, checksums)| checksums.clone()).unwrap_or_default())
-    };
-    pieces.into_iter().map(verified).collect()
+    let verified = pieces.into_iter().map(|piece| {
+        let checksums = checksums_of(&piece, answers);
+        (piece, checksums)
+    });
+    verified.collect()
+}
+
+/// The checksums of the answer with which the piece begins, or none if there is no such answer.
+///
+/// The answer is found by its address in memory, and not by its slot. So the checksum of the object is about the bytes that are
+/// returned, even if the wrong ones were chosen.
+fn checksums_of(piece: &Bytes, answers: &[Verified]) -> Vec<u32> {
+    for (bytes, checksums) in answers {
+        if bytes.as_ptr() == piece.as_ptr() && bytes.len() >= piece.len() {
+            return checksums.clone();
+        }
+    }
+    Vec::new()
 }
 
 /// Waits for the next event.
@@ -228,7 +265,7 @@ async fn next_event<C: Clock, F: Future<Output = Answer>>(
     tokio::select! {
         biased;
         Some(answer) = calls.next(), if !calls.is_empty() => Event::Answer(answer),
-        () = clock.sleep_until(wake_at) => if wake_at >= deadline { Event::Over } else { Event::Hedge },
+        () = clock.sleep_until(wake_at) => if wake_at >= deadline { Event::Deadline } else { Event::Hedge },
     }
 }
 
@@ -244,7 +281,7 @@ fn is_stale_answer(error: &CallError, place: &SlotPlace) -> bool {
 
 /// Returns true if the place may answer differently a moment later. A place without the shard, or with a
 /// damaged shard, will not.
-fn may_pass(error: &CallError) -> bool {
+fn is_temporary_error(error: &CallError) -> bool {
     !matches!(error.code(), Some(ErrorCode::NoSuchShard | ErrorCode::DamagedShard | ErrorCode::Forbidden))
 }
 

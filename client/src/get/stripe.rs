@@ -18,7 +18,7 @@ pub(crate) enum PlaceQuality {
     /// The place is up, as far as the client knows.
     Good,
     /// The disk is being filled, and may not have the shard yet.
-    Hollow,
+    Incomplete,
     /// The place is down, or it failed or was slow a moment ago.
     Suspect,
     /// The slot is recorded as missing a shard of the extent, but the record does not name the stripe. The slot
@@ -38,6 +38,7 @@ impl Blocks {
         Self { first: part.first_block, end: part.first_block.saturating_add(part.blocks) }
     }
 
+    /// The smallest range that contains both ranges.
     fn hull(self, other: Self) -> Self {
         Self { first: self.first.min(other.first), end: self.end.max(other.end) }
     }
@@ -71,68 +72,74 @@ pub(crate) enum Step {
 pub(crate) struct StripeRead {
     codec: Codec,
     shard_bytes: usize,
+    /// The wanted bytes: one part for each data shard that holds any.
     parts: Vec<ShardPart>,
     slots: Vec<SlotRead>,
 }
 
+/// The state of one slot in a read.
 #[derive(Debug)]
 struct SlotRead {
-    standing: PlaceQuality,
+    quality: PlaceQuality,
+    /// The blocks that the slot has delivered. It may be asked again for more blocks.
     have: Option<(Blocks, Bytes)>,
-    asked: Option<Blocks>,
-    is_slow: bool,
-    is_failed: bool,
+    request: Request,
+}
+
+/// A slot has at most one request at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Request {
+    /// The slot was not asked yet, or has answered.
+    Idle,
+    /// The slot was asked for these blocks, and is expected to answer in time.
+    OnTime(Blocks),
+    /// The slot has not answered within the hedge delay. Its answer is still used if it comes.
+    Slow,
+    /// The slot cannot deliver, and is not asked again.
+    Failed,
 }
 
 impl StripeRead {
-    /// `standings` has one entry for each slot.
-    pub(crate) fn new(codec: &Codec, part: &StripePart, standings: &[PlaceQuality]) -> Self {
-        let slots = standings.iter().map(|standing| SlotRead {
-            standing: *standing,
-            have: None,
-            asked: None,
-            is_slow: false,
-            is_failed: false,
-        });
-        let slots = slots.collect();
+    /// `qualities` has one entry for each slot.
+    pub(crate) fn new(codec: &Codec, part: &StripePart, qualities: &[PlaceQuality]) -> Self {
+        let slots = qualities.iter().map(|&quality| SlotRead { quality, have: None, request: Request::Idle });
         Self {
+            slots: slots.collect(),
             codec: codec.clone(),
             shard_bytes: part.shard_bytes,
             parts: part.shard_parts().collect(),
-            slots,
         }
     }
 
     /// The slot delivered these blocks, and they have been verified.
     pub(crate) fn received(&mut self, slot: SlotIndex, blocks: Blocks, bytes: Bytes) {
-        let slot = &mut self.slots[usize::from(slot.0)];
-        slot.asked = None;
-        slot.is_slow = false;
+        let slot = self.slot_mut(slot);
+        slot.request = Request::Idle;
         slot.have = Some((blocks, bytes));
     }
 
     /// The slot cannot deliver its blocks.
     pub(crate) fn failed(&mut self, slot: SlotIndex) {
-        let slot = &mut self.slots[usize::from(slot.0)];
-        slot.asked = None;
-        slot.is_failed = true;
+        self.slot_mut(slot).request = Request::Failed;
     }
 
     /// Marks all slots that have not answered as slow, so that the next step asks other slots as well.
     pub(crate) fn hedge(&mut self) {
-        for slot in self.slots.iter_mut().filter(|slot| slot.asked.is_some()) {
-            slot.is_slow = true;
+        for slot in &mut self.slots {
+            if slot.is_awaited() {
+                slot.request = Request::Slow;
+            }
         }
     }
 
     /// Slots that have not answered within the hedge delay.
     pub(crate) fn slow(&self) -> SlotMask {
-        self.mask(|slot| slot.asked.is_some() && slot.is_slow)
+        self.mask(|slot| slot.request == Request::Slow)
     }
 
     /// Slots that have not failed.
     pub(crate) fn reachable(&self) -> SlotMask {
-        self.mask(|slot| !slot.is_failed)
+        self.mask(|slot| slot.request != Request::Failed)
     }
 
     /// Returns true if the shards of `others`, together with the reachable shards, would suffice.
@@ -144,68 +151,75 @@ impl StripeRead {
 
     /// Decides the next step, and records its requests.
     pub(crate) fn step(&mut self) -> Step {
-        let lacking: Vec<&ShardPart> = self.parts.iter().filter(|part| !self.has(part)).collect();
-        let Some(hull) = lacking.iter().map(|part| Blocks::of(part)).reduce(Blocks::hull) else {
-            return Step::Done;
-        };
-        // The wanted shards themselves are read as long as all of them are promising.
-        let direct = lacking.iter().all(|part| self.slot(part.slot).is_promising());
-        if direct {
-            let asks = lacking.iter().filter(|part| self.slot(part.slot).asked.is_none());
-            let asks: Vec<_> = asks.map(|part| (part.slot, Blocks::of(part))).collect();
-            return self.ask(asks);
+        let Some(hull) = self.lacking_hull() else { return Step::Done };
+        // The wanted shards need no decoding, so they are read as long as all of them are promising.
+        if !self.lacking().all(|part| self.slot(part.slot).is_promising()) {
+            return self.step_to_reconstruct(hull);
         }
-        self.detour(hull)
+        let mut asks = Vec::new();
+        for part in self.lacking() {
+            if !self.slot(part.slot).is_awaited() {
+                asks.push((part.slot, Blocks::of(part)));
+            }
+        }
+        self.ask(asks)
     }
 
     /// Asks enough shards for the blocks of `hull` to reconstruct the missing shards.
-    fn detour(&mut self, hull: Blocks) -> Step {
-        let lacking: SlotMask =
-            self.parts.iter().filter(|part| !self.has(part)).map(|part| part.slot).collect();
-        let covered = |slot: &SlotRead| slot.have.as_ref().is_some_and(|(blocks, _)| blocks.covers(hull));
-        let coming = |slot: &SlotRead| slot.asked.is_some_and(|blocks| blocks.covers(hull));
-        let have = self.mask(covered);
-        if self.codec.choose(have.iter(), lacking).is_some() {
+    fn step_to_reconstruct(&mut self, hull: Blocks) -> Step {
+        let lacking = self.lacking_slots();
+        let delivered = self.mask(|slot| slot.has(hull));
+        if self.codec.choose(delivered.iter(), lacking).is_some() {
             return Step::Done;
         }
-        let on_time = self.mask(|slot| !covered(slot) && coming(slot) && !slot.is_slow);
-        let mut candidates: Vec<(PlaceQuality, SlotIndex)> = self
-            .mask(|slot| !slot.is_failed && !covered(slot) && slot.asked.is_none())
-            .iter()
-            .map(|slot| (self.slot(slot).standing, slot))
-            .collect();
-        candidates.sort_unstable();
-        let sure = have.union(on_time);
-        let in_order = sure.iter().chain(candidates.iter().map(|(_, slot)| *slot));
+
+        // Slots that have delivered or are expected to deliver cost no further request, so they come first.
+        let expected = self.mask(|slot| slot.is_expected_to_deliver(hull));
+        let candidates = self.candidates(hull);
+        let in_order = delivered.union(expected).iter().chain(candidates.iter().map(|(_, slot)| *slot));
         // If these slots do not suffice, slow slots may still help. Then all slots are asked.
         let sources = self.codec.choose(in_order, lacking).unwrap_or(SlotMask::first(self.slots.len()));
-        let asks: Vec<_> = candidates
-            .iter()
-            .filter(|(_, slot)| sources.contains(*slot))
-            .map(|(_, slot)| {
-                let own = self.parts.iter().find(|part| part.slot == *slot).map(Blocks::of);
-                (*slot, own.map_or(hull, |own| own.hull(hull)))
-            })
-            .collect();
+        let mut asks = Vec::new();
+        for (_, slot) in candidates {
+            if sources.contains(slot) {
+                asks.push((slot, self.blocks_to_ask(slot, hull)));
+            }
+        }
         if !asks.is_empty() {
             return self.ask(asks);
         }
+
         // Slow slots, and slots that were asked for fewer blocks, may still suffice.
-        let possible = have.union(self.mask(|slot| slot.asked.is_some()));
-        let is_possible = self.codec.choose(possible.iter(), lacking).is_some();
-        if is_possible || self.waits_for_all_lacking() { Step::Wait } else { Step::Lost }
+        let possible = delivered.union(self.mask(SlotRead::is_awaited));
+        let may_reconstruct = self.codec.choose(possible.iter(), lacking).is_some();
+        if may_reconstruct || self.waits_for_all_lacking() { Step::Wait } else { Step::Lost }
+    }
+
+    /// The slots that could be asked for `hull` now, the best places first.
+    fn candidates(&self, hull: Blocks) -> Vec<(PlaceQuality, SlotIndex)> {
+        let idle = self.mask(|slot| slot.request == Request::Idle && !slot.has(hull));
+        let mut candidates: Vec<_> = idle.iter().map(|slot| (self.slot(slot).quality, slot)).collect();
+        candidates.sort_unstable();
+        candidates
+    }
+
+    /// The blocks for which a source of a reconstruction is asked. Its answer replaces the blocks that it has delivered before, so
+    /// the request includes the wanted blocks of its own shard.
+    fn blocks_to_ask(&self, slot: SlotIndex, hull: Blocks) -> Blocks {
+        match self.parts.iter().find(|part| part.slot == slot) {
+            Some(own) => Blocks::of(own).hull(hull),
+            None => hull,
+        }
     }
 
     /// Returns true if every missing part may still come from its own shard.
     fn waits_for_all_lacking(&self) -> bool {
-        self.parts.iter().all(|part| self.has(part) || self.slot(part.slot).asked.is_some())
+        self.lacking().all(|part| self.slot(part.slot).is_awaited())
     }
 
     fn ask(&mut self, asks: Vec<(SlotIndex, Blocks)>) -> Step {
-        for (slot, blocks) in &asks {
-            let slot = &mut self.slots[usize::from(slot.0)];
-            slot.asked = Some(*blocks);
-            slot.is_slow = false;
+        for &(slot, blocks) in &asks {
+            self.slot_mut(slot).request = Request::OnTime(blocks);
         }
         if asks.is_empty() { Step::Wait } else { Step::Ask(asks) }
     }
@@ -217,56 +231,96 @@ impl StripeRead {
     ///
     /// When the shards do not fit together.
     pub(crate) fn assemble(&self) -> Result<Vec<Bytes>, CodecError> {
-        let lacking: Vec<&ShardPart> = self.parts.iter().filter(|part| !self.has(part)).collect();
-        let hull = lacking.iter().map(|part| Blocks::of(part)).reduce(Blocks::hull);
-        let mut shards: Vec<Option<Bytes>> = Vec::new();
-        let mut start = 0;
-        if let Some(hull) = hull {
-            let range = hull.bytes(self.shard_bytes);
-            start = range.start;
-            shards = self.slots.iter().map(|slot| slot.slice(hull, &range, self.shard_bytes)).collect();
-            let wanted = lacking.iter().map(|part| part.slot).collect();
-            self.codec.reconstruct_into(&mut shards, wanted, AlignedBuf::uncleared)?;
+        // The same range of bytes of each shard, by slot. It stays empty if all wanted shards have arrived.
+        let mut decoded: Vec<Option<Bytes>> = Vec::new();
+        let mut decoded_from = 0;
+        if let Some(hull) = self.lacking_hull() {
+            decoded_from = hull.bytes(self.shard_bytes).start;
+            decoded = self.slots.iter().map(|slot| slot.slice(hull, self.shard_bytes)).collect();
+            self.codec.reconstruct_into(&mut decoded, self.lacking_slots(), AlignedBuf::uncleared)?;
         }
-        let piece = |part: &ShardPart| {
+
+        let mut pieces = Vec::with_capacity(self.parts.len());
+        for part in &self.parts {
+            // `bytes` begins at the offset `from` of the shard.
             let (from, bytes) = match &self.slot(part.slot).have {
                 Some((blocks, bytes)) if blocks.covers(Blocks::of(part)) => {
-                    (blocks.bytes(self.shard_bytes).start, Some(bytes))
+                    (blocks.bytes(self.shard_bytes).start, bytes)
                 }
-                _ => (start, shards.get(usize::from(part.slot.0)).and_then(Option::as_ref)),
+                _ => match decoded.get(usize::from(part.slot.0)) {
+                    Some(Some(bytes)) => (decoded_from, bytes),
+                    _ => return Err(self.too_few_shards()),
+                },
             };
-            let too_few = CodecError::TooFewShards {
-                present: self.reachable().len(),
-                needed: self.codec.geometry().k(),
-            };
-            bytes.map(|bytes| bytes.slice(part.range.start - from..part.range.end - from)).ok_or(too_few)
-        };
-        self.parts.iter().map(piece).collect()
+            pieces.push(bytes.slice(part.range.start - from..part.range.end - from));
+        }
+        Ok(pieces)
     }
 
-    fn has(&self, part: &ShardPart) -> bool {
-        self.slot(part.slot).have.as_ref().is_some_and(|(blocks, _)| blocks.covers(Blocks::of(part)))
+    fn too_few_shards(&self) -> CodecError {
+        CodecError::TooFewShards { present: self.reachable().len(), needed: self.codec.geometry().k() }
+    }
+
+    /// The wanted parts that have not arrived from their own shards.
+    fn lacking(&self) -> impl Iterator<Item = &ShardPart> {
+        self.parts.iter().filter(|part| !self.slot(part.slot).has(Blocks::of(part)))
+    }
+
+    fn lacking_slots(&self) -> SlotMask {
+        self.lacking().map(|part| part.slot).collect()
+    }
+
+    /// The smallest range of blocks that contains all lacking parts. A reconstruction needs this range of each of its sources.
+    fn lacking_hull(&self) -> Option<Blocks> {
+        self.lacking().map(Blocks::of).reduce(Blocks::hull)
     }
 
     fn slot(&self, slot: SlotIndex) -> &SlotRead {
         &self.slots[usize::from(slot.0)]
     }
 
+    fn slot_mut(&mut self, slot: SlotIndex) -> &mut SlotRead {
+        &mut self.slots[usize::from(slot.0)]
+    }
+
+    /// The slots for which `filter` holds.
     fn mask(&self, filter: impl Fn(&SlotRead) -> bool) -> SlotMask {
-        let indices = SlotMask::first(self.slots.len()).iter();
-        indices.zip(&self.slots).filter(|(_, slot)| filter(slot)).map(|(index, _)| index).collect()
+        let all = SlotMask::first(self.slots.len());
+        all.iter().filter(|slot| filter(self.slot(*slot))).collect()
     }
 }
 
 impl SlotRead {
-    fn is_promising(&self) -> bool {
-        !self.is_failed && !self.is_slow && (self.standing == PlaceQuality::Good || self.asked.is_some())
+    /// Returns true if the slot has delivered all of these blocks.
+    fn has(&self, wanted: Blocks) -> bool {
+        self.have.as_ref().is_some_and(|(blocks, _)| blocks.covers(wanted))
     }
 
-    /// Returns the bytes `range` of the shard, if the slot has delivered all blocks of `hull`.
-    fn slice(&self, hull: Blocks, range: &Range<usize>, shard_bytes: usize) -> Option<Bytes> {
-        let (blocks, bytes) = self.have.as_ref().filter(|(blocks, _)| blocks.covers(hull))?;
+    fn is_awaited(&self) -> bool {
+        matches!(self.request, Request::OnTime(_) | Request::Slow)
+    }
+
+    fn is_expected_to_deliver(&self, wanted: Blocks) -> bool {
+        matches!(self.request, Request::OnTime(blocks) if blocks.covers(wanted))
+    }
+
+    /// Returns true if the read should count on this slot's own shard, instead of reconstructing it.
+    fn is_promising(&self) -> bool {
+        match self.request {
+            Request::Idle => self.quality == PlaceQuality::Good,
+            Request::OnTime(_) => true,
+            Request::Slow | Request::Failed => false,
+        }
+    }
+
+    /// Returns the bytes of the blocks `wanted`, if the slot has delivered all of them.
+    fn slice(&self, wanted: Blocks, shard_bytes: usize) -> Option<Bytes> {
+        let (blocks, bytes) = self.have.as_ref()?;
+        if !blocks.covers(wanted) {
+            return None;
+        }
         let from = blocks.bytes(shard_bytes).start;
+        let range = wanted.bytes(shard_bytes);
         Some(bytes.slice(range.start - from..range.end - from))
     }
 }
@@ -342,11 +396,11 @@ mod tests {
     /// lost.
     #[test]
     fn suspects_come_last() {
-        let mut standings = [PlaceQuality::Good; 6];
-        standings[0] = PlaceQuality::Suspect;
-        standings[1] = PlaceQuality::Missing;
-        standings[4] = PlaceQuality::Hollow;
-        let mut read = StripeRead::new(&codec(4, 2, 0), &part(0..4 * SHARD), &standings);
+        let mut qualities = [PlaceQuality::Good; 6];
+        qualities[0] = PlaceQuality::Suspect;
+        qualities[1] = PlaceQuality::Missing;
+        qualities[4] = PlaceQuality::Incomplete;
+        let mut read = StripeRead::new(&codec(4, 2, 0), &part(0..4 * SHARD), &qualities);
         assert_eq!(asked(read.step()), [2, 3, 5, 4]);
         read.failed(SlotIndex(5));
         assert_eq!(asked(read.step()), [0]);
@@ -363,16 +417,16 @@ mod tests {
         fn never_wrong_never_stuck(
             (start, end) in (0..4 * SHARD, 1..=4 * SHARD).prop_filter("range", |(a, b)| a < b),
             broken in prop::collection::btree_set(0..6_u8, 0..4),
-            standings in prop::collection::vec(0..4_usize, 6),
+            qualities in prop::collection::vec(0..4_usize, 6),
             order in prop::collection::vec(0..8_usize, 64),
             seed in any::<u8>(),
         ) {
             let codec = codec(4, 2, 0);
             let data: Vec<u8> = (0..4 * SHARD).map(|i| u8::try_from(i % 253).unwrap() ^ seed).collect();
             let shards = codec.encode(Bytes::from(data.clone())).unwrap().into_shards();
-            let kinds = [PlaceQuality::Good, PlaceQuality::Hollow, PlaceQuality::Suspect, PlaceQuality::Missing];
-            let standings: Vec<PlaceQuality> = standings.into_iter().map(|standing| kinds[standing]).collect();
-            let mut read = StripeRead::new(&codec, &part(start..end), &standings);
+            let kinds = [PlaceQuality::Good, PlaceQuality::Incomplete, PlaceQuality::Suspect, PlaceQuality::Missing];
+            let qualities: Vec<PlaceQuality> = qualities.into_iter().map(|quality| kinds[quality]).collect();
+            let mut read = StripeRead::new(&codec, &part(start..end), &qualities);
             let mut in_flight: Vec<(SlotIndex, Blocks)> = Vec::new();
             let mut order = order.into_iter().cycle();
             for _ in 0..200 {
