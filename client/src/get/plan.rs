@@ -1,13 +1,13 @@
 //! The reply of the metadata service about an object, parsed, and the choice of the next part to fetch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use codec::{ExtentLayout, SlotMask, StripePart};
 use proto::limits::EXTENTS_MAX;
-use proto::{ExtentId, GroupId, InvalidInput, wire};
+use proto::{Epoch, ExtentId, GroupId, InvalidInput, wire};
 
 use crate::error::GetError;
 use crate::group::Group;
@@ -67,13 +67,14 @@ impl Piece {
             Self::Stripe(extent, part) => (extent, part),
         };
         let shards = part.shard_parts().count();
-        let of_each = match part.shard_parts().next() {
+        // A piece within one shard needs only its own blocks. A wider piece may need whole shards.
+        let bytes_per_shard = match part.shard_parts().next() {
             Some(only) if shards == 1 => only.fetched.len(),
             _ => part.shard_bytes,
         };
         Footprint {
-            fetched_bytes: (extent.group.slots() * of_each) as u64,
-            arrived_bytes: (shards * of_each) as u64,
+            fetched_bytes: (extent.group.slots() * bytes_per_shard) as u64,
+            arrived_bytes: (shards * bytes_per_shard) as u64,
         }
     }
 }
@@ -91,24 +92,29 @@ impl Plan {
         if reply.extents.len() > EXTENTS_MAX {
             return Err(InvalidInput::new(format!("an object of {} extents", reply.extents.len())));
         }
-        let groups = reply.placements.into_iter().map(|placement| {
+        let mut groups = BTreeMap::new();
+        for placement in reply.placements {
             let group = Group::parse(placement)?;
-            Ok((group.id, Arc::new(group)))
-        });
-        let groups: BTreeMap<GroupId, Arc<Group>> = groups.collect::<Result<_, InvalidInput>>()?;
+            groups.insert(group.id, Arc::new(group));
+        }
+
         let mut start = reply.extents_from;
         let mut extents = Vec::with_capacity(reply.extents.len());
+        // The reply has one token for each extent, or no tokens at all.
         let mut tokens = reply.grants.into_iter();
         for extent in reply.extents {
-            let extent = PlannedExtent::parse(extent, tokens.next().unwrap_or_default(), &groups, start)?;
+            let token = tokens.next().unwrap_or_default();
+            let extent = PlannedExtent::parse(extent, token, &groups, start)?;
             start = start.saturating_add(extent.layout.extent_bytes());
             extents.push(Arc::new(extent));
         }
+
+        // The located bytes must end with the object, unless the limit of the request has cut the list of extents.
         let is_inline = !reply.inline.is_empty();
         let located = if is_inline { 0..reply.inline.len() as u64 } else { reply.extents_from..start };
-        let is_page =
-            extents_max > 0 && extents.len() >= extents_max as usize && located.end < object.info.size;
-        if located.end != object.info.size && !is_page {
+        let is_full_page = extents_max > 0 && extents.len() >= extents_max as usize;
+        let has_further_page = is_full_page && located.end < object.info.size;
+        if located.end != object.info.size && !has_further_page {
             return Err(InvalidInput::new(format!(
                 "{} bytes for an object of {}",
                 located.end, object.info.size
@@ -126,39 +132,52 @@ impl Plan {
             return None;
         }
         if self.extents.is_empty() {
-            let at =
-                |byte: u64| usize::try_from(byte).map_or(self.inline.len(), |at| at.min(self.inline.len()));
-            let bytes = self.inline.slice(at(range.start)..at(range.end));
-            let length = bytes.len() as u64;
-            return (length > 0).then_some((Piece::Inline(bytes), length));
+            return self.inline_piece(range);
         }
-        let after = self.extents.partition_point(|extent| extent.start <= range.start);
-        let extent = self.extents.get(after.checked_sub(1)?)?;
+        // The first byte lies in the last extent that does not begin behind it.
+        let begun = self.extents.partition_point(|extent| extent.start <= range.start);
+        let extent = self.extents[..begun].last()?;
         let end = range.end.min(extent.start + extent.layout.extent_bytes());
-        let part = extent.layout.locate(range.start - extent.start..end - extent.start).ok()?.next()?;
+        let in_extent = range.start - extent.start..end - extent.start;
+        let mut parts = extent.layout.locate(in_extent).ok()?;
+        let part = parts.next()?;
         let length = part.range.len() as u64;
         Some((Piece::Stripe(extent.clone(), part), length))
     }
 
+    /// The bytes `range` of an object that came with its metadata, and their length.
+    fn inline_piece(&self, range: Range<u64>) -> Option<(Piece, u64)> {
+        let start = usize::try_from(range.start).unwrap_or(usize::MAX);
+        let end = usize::try_from(range.end).unwrap_or(usize::MAX).min(self.inline.len());
+        if start >= end {
+            return None;
+        }
+        Some((Piece::Inline(self.inline.slice(start..end)), (end - start) as u64))
+    }
+
     /// Whether this plan names each extent of the other one.
     pub(super) fn has_extents_of(&self, other: &Self) -> bool {
-        let known = std::collections::BTreeSet::from_iter(self.extents.iter().map(|extent| extent.id));
+        let known: BTreeSet<ExtentId> = self.extents.iter().map(|extent| extent.id).collect();
         other.extents.iter().all(|extent| known.contains(&extent.id))
     }
 
     /// Returns true if the places of the bytes differ from those in `other`.
     pub(crate) fn differs(&self, other: &Self) -> bool {
-        let places = |plan: &Self| -> Vec<_> {
-            plan.extents.iter().map(|extent| (extent.id, extent.group.epoch, extent.missing)).collect()
-        };
-        places(self) != places(other)
+        !self.places().eq(other.places())
+    }
+
+    /// The values of each extent that change when its shards move or are repaired.
+    fn places(&self) -> impl Iterator<Item = (ExtentId, Epoch, SlotMask)> {
+        self.extents.iter().map(|extent| (extent.id, extent.group.epoch, extent.missing))
     }
 
     /// Returns the range `asked`, cut at the end of the object. Without `asked`, the range is the whole object.
     pub(crate) fn range(&self, asked: Option<&Range<u64>>) -> Result<Range<u64>, GetError> {
         let size = self.object.info.size;
         let Some(&Range { start, end }) = asked else { return Ok(0..size) };
-        if start > end || (start >= size && start != end) {
+        // An empty range asks for no byte, so it is allowed anywhere.
+        let begins_behind_object = start >= size && start != end;
+        if start > end || begins_behind_object {
             return Err(GetError::BadRange { start, end, size });
         }
         Ok(start.min(size)..end.min(size))
