@@ -1,4 +1,8 @@
 //! The table of all calls: the reply, the service that answers, and the roles that may send the call.
+//!
+//! The rights of all calls stand in one table, so that they can be reviewed together, and so that no call can be added without
+//! them. [`authorize`] checks a call against its row. The rows of the commands, which change the metadata, are in
+//! `commands/table.rs`.
 
 use crate::commands::table::with_commands;
 use crate::error::{ErrorCode, Failure};
@@ -107,7 +111,9 @@ macro_rules! blank {
     };
 }
 
+/// Turns the rows of the table into [`rule`], [`all`], `speaker` and an implementation of [`Request`] for each call.
 macro_rules! calls {
+    // `with_commands` passes the rows below in braces, followed by the rows of the commands. This arm joins them.
     ({ $($others:tt)* } $($commands:tt)*) => { calls! { $($others)* $($commands)* } };
     ($($call:ident -> $reply:ident, $name:literal, $service:ident, $speaker:ident, [$($role:ident),*];)*) => {
         /// The rule of a call.
@@ -149,8 +155,8 @@ macro_rules! calls {
 }
 
 // The calls that are not commands. A call that is neither here nor in `commands/table.rs` does not compile.
-// The columns are: request, reply, name, the service that
-// answers, the field with the tenant or node in whose name the call is made, and the roles that may send the call.
+// The columns are: request, reply, name, the service that answers, the field with the tenant or node in whose name the call is
+// made, and the roles that may send the call.
 with_commands!({
     WriteShard -> WriteShardReply, "write-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator, Importer, Node];
     // The timer of drills reads objects with the certificate of a metadata server.
@@ -287,7 +293,8 @@ fn restriction(call: &Call) -> Option<(&'static str, &'static [Access])> {
     }
 }
 
-/// Adds to a writer's put the condition that its key has no object. Returns whether the call was changed.
+/// A writer may add objects, but not replace them. So this adds to a writer's put the condition that its key has no object.
+/// Returns whether the call was changed.
 pub fn forbid_overwrite(holder: &Identity, call: &mut Call) -> bool {
     let precondition = match call {
         Call::CommitObject(wire::CommitObject { precondition, part: None, .. })
@@ -331,19 +338,29 @@ pub fn timeout_ms_max(call: &Call) -> u64 {
 /// [`ErrorCode::Forbidden`], with the holder and the call.
 pub fn authorize(holder: &Identity, call: &Call) -> Result<(), Failure> {
     let rule = rule(call);
-    let is_allowed = match (holder, speaker(call)) {
+    let role = Access::of(holder);
+    if !rule.roles.contains(&role) || !may_speak_for(holder, speaker(call)) {
+        return Err(forbidden(holder, &format!("this {}", rule.name)));
+    }
+    if let Some((option, roles)) = restriction(call)
+        && !roles.contains(&role)
+    {
+        return Err(forbidden(holder, option));
+    }
+    Ok(())
+}
+
+/// Tenants and nodes may make calls only in their own name. For other holders, the roles of the call alone decide.
+fn may_speak_for(holder: &Identity, speaker: Speaker<'_>) -> bool {
+    match (holder, speaker) {
         (Identity::Tenant(own) | Identity::Writer(own), Speaker::Tenant(asked)) => asked == own.as_str(),
         (Identity::Node(own), Speaker::Node(asked)) => asked == own.0,
         _ => true,
-    };
-    let role = Access::of(holder);
-    let refused = match restriction(call) {
-        _ if !is_allowed || !rule.roles.contains(&role) => format!("this {}", rule.name),
-        Some((option, roles)) if !roles.contains(&role) => option.to_owned(),
-        _ => return Ok(()),
-    };
-    let text = format!("the certificate of {holder} does not allow {refused}");
-    Err(Failure::new(ErrorCode::Forbidden, text))
+    }
+}
+
+fn forbidden(holder: &Identity, action: &str) -> Failure {
+    Failure::new(ErrorCode::Forbidden, format!("the certificate of {holder} does not allow {action}"))
 }
 
 #[cfg(test)]

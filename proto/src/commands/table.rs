@@ -1,5 +1,7 @@
-//! The table of the metadata commands. A command of the schema without a row here does not compile, and neither does a row
-//! without its handler.
+//! The table of the metadata commands. A command changes the metadata through the Raft log.
+//!
+//! Each command needs the same decisions, such as who may send it and whether it is audited. One row has them all, so that none can
+//! be forgotten. A command of the schema without a row here does not compile, and neither does a row without its handler.
 //!
 //! | column | meaning |
 //! | --- | --- |
