@@ -1,6 +1,9 @@
 //! The seam between Cadole and the machine.
 //!
-//! `meta`, `node` and `client` use time, randomness, tasks, disks, the network and the key-value store only
+//! Many faults of a storage system show only with a rare timing or after a crash, and a test on real machines cannot
+//! repeat them. A simulator can, if it controls everything that the code learns from the machine.
+//!
+//! So `meta`, `node` and `client` use time, randomness, tasks, disks, the network and the key-value store only
 //! through the traits of this crate. The traits are bundled in [`Env`] and, for daemons, in [`DaemonEnv`]. `os`
 //! implements them on Linux. The simulator implements them in one process, in virtual time and with faults. The
 //! documentation of each trait is its contract. [`conformance`] (a feature) checks this contract for every

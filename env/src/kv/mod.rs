@@ -1,4 +1,7 @@
 //! Key-value stores.
+//!
+//! Metadata servers keep their log and their state in such stores, and nodes keep the index of each disk. [`Kvs`] opens the stores
+//! of a host. A [`Kv`] is one store: it has ordered tables, writes a [`Batch`] atomically, and is durable only after a flush.
 
 mod memory;
 
@@ -296,6 +299,7 @@ impl KeyRange {
     /// The part of this range after `key`.
     #[must_use]
     pub fn after(self, key: &[u8]) -> Self {
+        // The smallest key that is greater than `key` is `key` with a zero byte appended.
         let mut start = key.to_vec();
         start.push(0);
         Self { start: start.max(self.start), end: self.end }
@@ -315,6 +319,7 @@ impl KeyRange {
 
 /// The smallest key that is greater than all keys with this `prefix`; none when there is no such key.
 pub fn successor_of_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
+    // A byte 0xff cannot be incremented. So the last other byte is incremented, and the bytes behind it are cut off.
     let kept = prefix.iter().rposition(|byte| *byte != u8::MAX)?;
     let mut end = prefix[..=kept].to_vec();
     end[kept] += 1;
