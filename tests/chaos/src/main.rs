@@ -37,12 +37,17 @@ use arguments::Arguments;
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     // A panic would exit with 101, which means that a daemon has crashed.
-    let status =
-        catch_unwind(|| execute(&arguments)).unwrap_or_else(|_| Err(anyhow!("the test itself has panicked")));
-    ExitCode::from(status.unwrap_or_else(|error| {
-        eprintln!("cadole-chaos: {error:#}");
-        journal::NO_VERDICT
-    }))
+    let result = match catch_unwind(|| execute(&arguments)) {
+        Ok(result) => result,
+        Err(_) => Err(anyhow!("the test itself has panicked")),
+    };
+    match result {
+        Ok(status) => ExitCode::from(status),
+        Err(error) => {
+            eprintln!("cadole-chaos: {error:#}");
+            ExitCode::from(journal::NO_VERDICT)
+        }
+    }
 }
 
 /// Returns the exit status.
@@ -51,6 +56,7 @@ fn execute(arguments: &Arguments) -> anyhow::Result<u8> {
         clap_mangen::generate_to(Arguments::command(), dir)?;
         return Ok(0);
     }
+    // The program starts itself again for each seed, inside a sandbox.
     match sandbox::inside() {
         Some((seed, abilities)) => run::run(arguments, seed, abilities),
         None => sandbox::run_all(arguments),
