@@ -13,11 +13,11 @@ use proto::wire::{AccessKey, Grant, RateLimit, Right};
 use proto::{BucketName, ProfileName, TenantName};
 use tokio::sync::Semaphore;
 
+use crate::access_key_use::KeyUses;
 use crate::buckets::BucketCache;
 use crate::error::{Code, Error};
 use crate::health::Health;
 use crate::key_cache::KeyCache;
-use crate::key_use::KeyUses;
 use crate::limits::{Limits, RateOwner, Resources};
 use crate::public::{PublicBucket, PublicLookups};
 use crate::ring::KeyRing;

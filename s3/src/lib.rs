@@ -6,7 +6,7 @@
 //!
 //! HTTP and XML belong to the program `bin/cadole-s3`, so all of this crate runs in the simulator.
 //!
-//! * [`access`]: authentication and grants. [`keys`]: new access keys. `key_use`: reports of their last use.
+//! * [`access`]: authentication and grants. [`access_keys`]: new access keys. `access_key_use`: reports of their last use.
 //! * [`ring`]: sealing keys. [`Keychain`]: tenant keys. `key_cache`: both in a gateway. `seal`, [`Sealer`]: values that metadata servers
 //!   cannot read or change. [`rotation`]: a new sealing key. [`cipher`]: encryption of objects.
 //! * [`digest`]: MD5 and the other checksums, computed beside the put, and compared before anything becomes visible.
@@ -17,6 +17,8 @@
 //! * [`veeam`]: the documents that Veeam reads. [`cors`], [`expiry`], [`etag`]: further rules of S3.
 
 pub mod access;
+mod access_key_use;
+pub mod access_keys;
 pub mod acl;
 pub mod buckets;
 pub mod cipher;
@@ -32,9 +34,7 @@ pub mod get;
 mod health;
 mod key_cache;
 mod key_error;
-mod key_use;
 mod keychain;
-pub mod keys;
 mod limits;
 pub mod list;
 mod locks;

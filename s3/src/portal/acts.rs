@@ -10,8 +10,8 @@ use proto::{BucketName, ErrorCode, TenantName, wire};
 
 use super::invitations::new_invitation;
 use super::{Portal, Result, proofs, unavailable};
+use crate::access_keys::{self, Preset};
 use crate::buckets::check_new_name;
-use crate::keys::{self, Preset};
 
 /// Portals before 0.4.0 let a key with locks delete the versions below this prefix, where Veeam stores its backups.
 const PRUNED_PREFIX: &str = "Veeam/";
@@ -53,7 +53,7 @@ impl<E: Env> Portal<E> {
             }
             _ => return Ok(None),
         };
-        let ((id, secret), created_ms) = (keys::random(rng), self.now_ms());
+        let ((id, secret), created_ms) = (access_keys::random(rng), self.now_ms());
         let expires_ms = created_ms.saturating_add(u64::from(days) * DAY_MS);
         let key = AccessKey {
             id,

@@ -447,7 +447,7 @@ impl Cluster {
         tenant: &str,
     ) -> Result<(), s3::KeyError> {
         let ring = lock(&self.sealing).clone();
-        let grants = vec![s3::keys::Preset::Full.grant(None, "")];
+        let grants = vec![s3::access_keys::Preset::Full.grant(None, "")];
         let key = wire::AccessKey { id: id.into(), tenant: tenant.into(), grants, ..Default::default() };
         let key = ring.sealer(operator).await?.seal_secret(env::Env::rng(operator.env()), key, "secret");
         Ok(operator.admin().add_access_key(key).await.map(drop)?)

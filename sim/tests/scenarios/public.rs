@@ -7,12 +7,12 @@ use bytes::Bytes;
 use env::Env;
 use futures_util::future::join;
 use proto::wire::{self, PublicAccess, SetBucket};
+use s3::access_keys::Preset;
 use s3::acl::Acl;
 use s3::copy::CopyOptions;
 use s3::delete::Deletion;
 use s3::digest::ExpectedBody;
 use s3::get::GetRequest;
-use s3::keys::Preset;
 use s3::list::ListRequest;
 use s3::put::{Attributes, Condition};
 use s3::{Code, Error, Gateway, KeyRing, Limits, RequestContext, Settings};
@@ -87,7 +87,7 @@ impl Site {
         let key = wire::AccessKey { id: "KEY".into(), tenant: TENANT.into(), grants, ..Default::default() };
         operator
             .admin()
-            .add_access_key(s3::keys::seal(&operator, &ring, key, "secret").await.unwrap())
+            .add_access_key(s3::access_keys::seal(&operator, &ring, key, "secret").await.unwrap())
             .await
             .unwrap();
         let gateway = async |name: &str| {

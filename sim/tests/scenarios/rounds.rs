@@ -8,9 +8,9 @@ use client::{Precondition, PutOptions};
 use env::{Clock, Env, Rounds};
 use futures_util::future::{join, join_all};
 use meta::raft::inspect;
+use s3::access_keys::Preset;
 use s3::digest::ExpectedBody;
 use s3::get::GetRequest;
-use s3::keys::Preset;
 use s3::put::{Attributes, Condition};
 use s3::{Code, Gateway, KeyRing, Limits, RequestContext, Settings};
 use sim::world::cluster::{BUCKET, Cluster, PROFILE, TENANT};
@@ -33,7 +33,7 @@ async fn gateway(cluster: &Cluster) -> (RequestContext<SimEnv>, HostId) {
         grants,
         ..Default::default()
     };
-    let key = s3::keys::seal(&client, &ring, key, "secret").await.unwrap();
+    let key = s3::access_keys::seal(&client, &ring, key, "secret").await.unwrap();
     cluster.admin().await.unwrap().add_access_key(key).await.unwrap();
     let settings =
         Settings { profile: PROFILE.parse().unwrap(), public: [].into(), limits: Limits::default() };

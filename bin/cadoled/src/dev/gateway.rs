@@ -13,7 +13,7 @@ use launcher::{Layout, S3Gateway, ports};
 use os::rng::OsRng;
 use proto::wire::AccessKey;
 use s3::KeyRing;
-use s3::keys::{self, Preset};
+use s3::access_keys::{self, Preset};
 
 use super::{BUCKET, PROFILE, TENANT, bootstrap, word};
 
@@ -118,11 +118,11 @@ async fn make(dir: &Path, layout: &Layout, variables: &Path) -> anyhow::Result<S
     let earlier = os::text::read(&dir.join(NAME).join("sealing.key")).ok();
     let ring = earlier.and_then(|text| KeyRing::parse(&text).ok()).unwrap_or_else(|| KeyRing::generate(&rng));
     let address = configure(dir, layout, &ring.text())?;
-    let (id, secret) = keys::random(&rng);
+    let (id, secret) = access_keys::random(&rng);
     let grants = vec![Preset::Full.grant(None, "")];
     let key = AccessKey { id: id.clone(), tenant: TENANT.to_owned(), grants, ..AccessKey::default() };
     let cluster = bootstrap::connect(dir, layout).await?;
-    cluster.admin().add_access_key(keys::seal(&cluster, &ring, key, &secret).await?).await?;
+    cluster.admin().add_access_key(access_keys::seal(&cluster, &ring, key, &secret).await?).await?;
     // This file is written last. If it is missing, the next start repeats all steps.
     let remote = "RCLONE_CONFIG_CADOLE";
     let text = format!(

@@ -5,7 +5,7 @@ mod verify;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use ::s3::keys::{self, Preset};
+use ::s3::access_keys::{self, Preset};
 use anyhow::{Context, bail};
 use cadole::S3;
 use clap::{Args, Subcommand, ValueEnum};
@@ -179,7 +179,7 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
             }
             (id.clone(), secret)
         }
-        _ => keys::random(&rng),
+        _ => access_keys::random(&rng),
     };
     let preset = match new.preset {
         PresetName::Full => Preset::Full,
@@ -222,7 +222,7 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
         expires_ms,
         ..Default::default()
     };
-    let key = keys::seal(&cluster, &ring, key, &secret).await?;
+    let key = access_keys::seal(&cluster, &ring, key, &secret).await?;
     anyhow::ensure!(
         !session.is_operator() || !::s3::rotation::is_foreign(&cluster, &ring).await?,
         "no running gateway has a sealing key of {}, so none would accept the access key: use the gateways' file",

@@ -9,11 +9,11 @@ use client::Source;
 use env::{Env, Spawn};
 use proto::wire::change_request::Change;
 use proto::wire::{AccessKey, EraseTenant};
+use s3::access_keys::Preset;
 use s3::cipher::{CustomerKey, SseMode};
 use s3::complete::ListedPart;
 use s3::digest::ExpectedBody;
 use s3::get::GetRequest;
-use s3::keys::Preset;
 use s3::put::{Attributes, Condition, PutResult};
 use s3::uploads::UploadRef;
 use s3::{Gateway, KeyError, KeyId, KeyRing, Limits, RequestContext, Settings, rotation};
@@ -57,7 +57,7 @@ impl Site {
             let key = AccessKey { id: tenant.into(), tenant: tenant.into(), grants, ..Default::default() };
             alice
                 .admin()
-                .add_access_key(s3::keys::seal(&alice, ring, key, "secret").await.unwrap())
+                .add_access_key(s3::access_keys::seal(&alice, ring, key, "secret").await.unwrap())
                 .await
                 .unwrap();
         }
