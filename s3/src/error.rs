@@ -7,6 +7,9 @@ use client::{CallError, DeleteError, GetError, PutError};
 use env::NetError;
 use proto::{ErrorCode, InvalidInput, Remedy};
 
+use crate::cipher::NotAuthentic;
+use crate::key_error::KeyError;
+
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $status:literal;)*) => {
         /// An S3 error code.
@@ -265,6 +268,22 @@ impl From<DeleteError> for Error {
     }
 }
 
+impl From<KeyError> for Error {
+    fn from(error: KeyError) -> Self {
+        match error {
+            KeyError::Cluster(error) => error.into(),
+            KeyError::Erased(..) => Self::new(Code::AccessDenied, error.to_string()),
+            _ => Self::new(Code::InternalError, error.to_string()),
+        }
+    }
+}
+
+impl From<NotAuthentic> for Error {
+    fn from(error: NotAuthentic) -> Self {
+        Self::new(Code::InternalError, error.message())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use client::SourceError;
@@ -308,6 +327,15 @@ mod tests {
             NetError::Untrusted { address: "a:1".into(), reason: "the certificate has expired".into() };
         let error = client::Error::Unavailable(CallError::Net { address: "a:1".into(), error });
         assert_eq!(Error::from(error).code, Code::ServiceUnavailable);
+    }
+
+    /// A tenant and an operator read the same text about a changed object.
+    #[test]
+    fn changed_objects_have_one_text() {
+        let error = NotAuthentic::Part(2);
+        let text = "part 2 of the encrypted object is not authentic: tell an operator, and restore the object (InternalError)";
+        assert_eq!(error.to_string(), text);
+        assert_eq!(Error::from(error).to_string(), text);
     }
 
     /// A checksum mismatch reaches the client with its own code, not as a generic failure of the source.

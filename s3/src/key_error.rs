@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use crate::error::{Code, Error};
 use crate::seal::KeyId;
 
 const SAME_FILE: &str = "all gateways and operators must use the same sealing key file";
@@ -66,15 +65,5 @@ impl std::error::Error for KeyError {}
 impl From<client::Error> for KeyError {
     fn from(error: client::Error) -> Self {
         Self::Cluster(error)
-    }
-}
-
-impl From<KeyError> for Error {
-    fn from(error: KeyError) -> Self {
-        match error {
-            KeyError::Cluster(error) => error.into(),
-            KeyError::Erased(..) => Self::new(Code::AccessDenied, error.to_string()),
-            _ => Self::new(Code::InternalError, error.to_string()),
-        }
     }
 }

@@ -11,7 +11,7 @@ use env::Env;
 use md5::{Digest, Md5};
 use proto::wire::S3Facts;
 
-use crate::cipher::{Cipher, Decryptor, part_at, plain_part_sizes};
+use crate::cipher::{Cipher, Decryptor, NotAuthentic, part_at, plain_part_sizes};
 use crate::digest::{Checksum, of_part};
 use crate::error::{Code, Error};
 use crate::{KeyError, Keychain};
@@ -166,7 +166,7 @@ impl EtagCheck {
     /// # Errors
     ///
     /// When the list of parts is not authentic, or does not fit the size.
-    fn new(cipher: &Cipher, facts: S3Facts, stored_size: u64) -> Result<Self, Error> {
+    fn new(cipher: &Cipher, facts: S3Facts, stored_size: u64) -> Result<Self, NotAuthentic> {
         let decryptor = cipher.decryptor(&facts, stored_size, None)?;
         let facts = S3Facts { part_sizes: plain_part_sizes(&facts), ..facts };
         Ok(Self { decryptor, facts, offset: 0, part: Md5::new(), parts: (Md5::new(), 0) })
@@ -177,7 +177,7 @@ impl EtagCheck {
     /// # Errors
     ///
     /// When a segment is not authentic, or the object is longer than its parts.
-    fn update(&mut self, stored: Bytes) -> Result<(), Error> {
+    fn update(&mut self, stored: Bytes) -> Result<(), NotAuthentic> {
         let mut plain = self.decryptor.push(&stored)?;
         while !plain.is_empty() {
             let found = part_at(&self.facts.part_sizes, self.offset).filter(|_| self.facts.parts > 0);

@@ -8,9 +8,8 @@ use env::AlignedBuf;
 use proto::wire::S3Facts;
 
 use super::parts::{Stream, streams};
-use super::segments::{FULL_BYTES, PLAIN_BYTES, SEGMENT_BYTES, not_authentic};
-use super::{Cipher, StreamKey, length, plain_size};
-use crate::error::Error;
+use super::segments::{FULL_BYTES, PLAIN_BYTES, SEGMENT_BYTES};
+use super::{Cipher, NotAuthentic, StreamKey, length, plain_size};
 
 /// Decrypts a range of an object. After an error, it returns only errors.
 pub struct Decryptor {
@@ -34,7 +33,7 @@ impl Decryptor {
         facts: &S3Facts,
         size: u64,
         plain: Option<Range<u64>>,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self, NotAuthentic> {
         let mut streams = checked_streams(cipher, facts, size)?;
         let (stored, wanted) = match plain {
             None => (0..size, 0..u64::MAX),
@@ -64,15 +63,15 @@ impl Decryptor {
     /// # Errors
     ///
     /// When a segment is not authentic, or the bytes exceed the range.
-    pub fn push(&mut self, mut stored: &[u8]) -> Result<Bytes, Error> {
+    pub fn push(&mut self, mut stored: &[u8]) -> Result<Bytes, NotAuthentic> {
         if std::mem::replace(&mut self.has_failed, true) {
-            return Err(not_authentic("a segment"));
+            return Err(NotAuthentic::Segment);
         }
-        self.stored_left = self.stored_left.checked_sub(stored.len() as u64).ok_or_else(wrong_size)?;
+        self.stored_left = self.stored_left.checked_sub(stored.len() as u64).ok_or(NotAuthentic::Size)?;
         let held = self.reader.as_ref().map_or(0, |reader| reader.held.len());
         let (mut plain, mut filled) = (AlignedBuf::uncleared(held + stored.len()), 0);
         while !stored.is_empty() {
-            let Stream { salt, size } = *self.streams.front().ok_or_else(wrong_size)?;
+            let Stream { salt, size } = *self.streams.front().ok_or(NotAuthentic::Size)?;
             let piece;
             (piece, stored) = stored.split_at(stored.len().min(length(size - self.within)));
             let begin = || StreamDecryptor { offset: self.within, ..self.cipher.stream_decryptor(salt) };
@@ -98,17 +97,13 @@ impl Decryptor {
     /// # Errors
     ///
     /// When bytes are missing.
-    pub fn finish(&self) -> Result<(), Error> {
-        if self.stored_left == 0 && !self.has_failed { Ok(()) } else { Err(wrong_size()) }
+    pub fn finish(&self) -> Result<(), NotAuthentic> {
+        if self.stored_left == 0 && !self.has_failed { Ok(()) } else { Err(NotAuthentic::Size) }
     }
 }
 
-fn wrong_size() -> Error {
-    not_authentic("the size")
-}
-
 /// The streams of an object, if their list is authentic and agrees with both sizes of the object.
-fn checked_streams(cipher: &Cipher, facts: &S3Facts, size: u64) -> Result<VecDeque<Stream>, Error> {
+fn checked_streams(cipher: &Cipher, facts: &S3Facts, size: u64) -> Result<VecDeque<Stream>, NotAuthentic> {
     let streams: VecDeque<_> = if facts.encryption.iter().all(|encryption| encryption.salts.is_empty()) {
         [Stream { salt: 0, size }].into()
     } else {
@@ -120,11 +115,15 @@ fn checked_streams(cipher: &Cipher, facts: &S3Facts, size: u64) -> Result<VecDeq
             .filter(|bytes| cipher.stored_size(*bytes) == stream.size)?;
         Some((stored.checked_add(stream.size)?, plain + bytes))
     });
-    if totals == Some((size, plain_size(size, facts))) { Ok(streams) } else { Err(wrong_size()) }
+    if totals == Some((size, plain_size(size, facts))) { Ok(streams) } else { Err(NotAuthentic::Size) }
 }
 
 /// The stored range that a plain byte needs, and the plain bytes of that range before it.
-fn locate(cipher: &Cipher, streams: &VecDeque<Stream>, mut plain: u64) -> Result<(Range<u64>, u64), Error> {
+fn locate(
+    cipher: &Cipher,
+    streams: &VecDeque<Stream>,
+    mut plain: u64,
+) -> Result<(Range<u64>, u64), NotAuthentic> {
     let (plain_unit, stored_unit) =
         if cipher.is_authenticated() { (PLAIN_BYTES as u64, SEGMENT_BYTES) } else { (1, 1) };
     let mut start = 0;
@@ -135,7 +134,7 @@ fn locate(cipher: &Cipher, streams: &VecDeque<Stream>, mut plain: u64) -> Result
         };
         (plain, start) = (later, start + size);
     }
-    Err(wrong_size())
+    Err(NotAuthentic::Size)
 }
 
 /// Decrypts one stream.
@@ -157,7 +156,7 @@ impl StreamDecryptor {
     /// # Errors
     ///
     /// When a segment is not authentic.
-    pub fn push(&mut self, stored: &[u8]) -> Result<Bytes, Error> {
+    pub fn push(&mut self, stored: &[u8]) -> Result<Bytes, NotAuthentic> {
         let mut all = [&std::mem::take(&mut self.held), stored].concat();
         let last = all.split_off(all.len().saturating_sub(1) / FULL_BYTES * FULL_BYTES);
         let plain = self.open_all(&all, u64::MAX)?;
@@ -170,15 +169,15 @@ impl StreamDecryptor {
     /// # Errors
     ///
     /// When that segment is not authentic, as in a stream that was cut.
-    pub fn finish(mut self) -> Result<Bytes, Error> {
+    pub fn finish(mut self) -> Result<Bytes, NotAuthentic> {
         let last = std::mem::take(&mut self.held);
         if last.is_empty() && matches!(self.key, StreamKey::Segments(_)) {
-            return Err(wrong_size());
+            return Err(NotAuthentic::Size);
         }
         self.open_all(&last, self.offset + last.len() as u64)
     }
 
-    fn open_all(&mut self, stored: &[u8], size: u64) -> Result<Bytes, Error> {
+    fn open_all(&mut self, stored: &[u8], size: u64) -> Result<Bytes, NotAuthentic> {
         let mut plain = vec![0; stored.len()];
         let filled = self.open(stored, size, &mut plain)?;
         Ok(Bytes::from(plain).slice(..filled))
@@ -186,7 +185,7 @@ impl StreamDecryptor {
 
     /// Takes bytes of a stream of `size` stored bytes, and returns the number of bytes that it has written to `plain`. Only a
     /// segment that spans two pieces is copied.
-    fn open(&mut self, mut stored: &[u8], size: u64, plain: &mut [u8]) -> Result<usize, Error> {
+    fn open(&mut self, mut stored: &[u8], size: u64, plain: &mut [u8]) -> Result<usize, NotAuthentic> {
         let key = match &self.key {
             StreamKey::Segments(key) => key,
             StreamKey::Counter(key) => {

@@ -11,6 +11,7 @@
 mod counter;
 mod decrypt;
 mod encrypt;
+mod error;
 mod parts;
 mod requests;
 mod segments;
@@ -24,11 +25,11 @@ use client::Source;
 use proto::wire::{Encryption, S3Facts};
 
 use crate::digest::md5;
-use crate::error::Error;
 use crate::seal::{KeyId, SecretKey};
 use counter::CounterKey;
 pub use decrypt::{Decryptor, StreamDecryptor};
 pub(crate) use encrypt::{Encrypted, Encryptor};
+pub use error::NotAuthentic;
 pub(crate) use parts::PartsKey;
 pub(crate) use requests::DataKey;
 pub use segments::SEGMENT_BYTES;
@@ -128,7 +129,7 @@ impl Cipher {
         facts: &S3Facts,
         stored_size: u64,
         plain: Option<Range<u64>>,
-    ) -> Result<Decryptor, Error> {
+    ) -> Result<Decryptor, NotAuthentic> {
         Decryptor::new(self, facts, stored_size, plain)
     }
 

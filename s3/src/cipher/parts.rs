@@ -6,8 +6,8 @@
 use bytes::Bytes;
 use proto::wire::{Encryption, S3Facts};
 
-use super::segments::{not_authentic, plain_size};
-use crate::error::Error;
+use super::NotAuthentic;
+use super::segments::plain_size;
 use crate::seal::SecretKey;
 
 /// The salt and the stored size of a stream.
@@ -41,9 +41,14 @@ impl PartsKey {
         store(&self.of_part(number, plain_size, facts), facts);
     }
 
-    pub(crate) fn check_part(&self, number: u32, plain_size: u64, facts: &S3Facts) -> Result<(), Error> {
+    pub(crate) fn check_part(
+        &self,
+        number: u32,
+        plain_size: u64,
+        facts: &S3Facts,
+    ) -> Result<(), NotAuthentic> {
         let is_authentic = is_stored(&self.of_part(number, plain_size, facts), facts);
-        if is_authentic { Ok(()) } else { Err(not_authentic(&format!("part {number}"))) }
+        if is_authentic { Ok(()) } else { Err(NotAuthentic::Part(number)) }
     }
 
     /// `facts` have the stored sizes of the parts.
@@ -53,8 +58,8 @@ impl PartsKey {
         store(&self.of_list(facts), facts);
     }
 
-    pub(super) fn check_list(&self, facts: &S3Facts) -> Result<(), Error> {
-        if is_stored(&self.of_list(facts), facts) { Ok(()) } else { Err(not_authentic("the list of parts")) }
+    pub(super) fn check_list(&self, facts: &S3Facts) -> Result<(), NotAuthentic> {
+        if is_stored(&self.of_list(facts), facts) { Ok(()) } else { Err(NotAuthentic::PartList) }
     }
 
     fn of_part(&self, number: u32, plain_size: u64, facts: &S3Facts) -> SecretKey {

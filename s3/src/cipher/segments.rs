@@ -10,7 +10,7 @@
 
 use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
 
-use crate::error::{Code, Error};
+use super::NotAuthentic;
 use crate::seal::{SecretKey, infallible};
 
 pub(super) const FULL_BYTES: usize = 64 << 10;
@@ -26,14 +26,6 @@ pub(super) fn stored_size(plain: u64) -> u64 {
 
 pub(super) fn plain_size(stored: u64) -> u64 {
     stored.saturating_sub(stored.div_ceil(SEGMENT_BYTES) * TAG_BYTES as u64)
-}
-
-/// The error for stored bytes or metadata that were changed.
-pub(super) fn not_authentic(subject: &str) -> Error {
-    let text = format!(
-        "{subject} of the encrypted object is not authentic: tell an operator, and restore the object"
-    );
-    Error::new(Code::InternalError, text)
 }
 
 /// The key of one stream. `offset` is always the stored offset of a segment in the stream.
@@ -70,13 +62,12 @@ impl SegmentKey {
         is_last: bool,
         segment: &[u8],
         plain: &mut [u8],
-    ) -> Result<usize, Error> {
-        let wrong = || not_authentic("a segment");
-        let (text, tag) = segment.split_last_chunk::<TAG_BYTES>().ok_or_else(wrong)?;
+    ) -> Result<usize, NotAuthentic> {
+        let (text, tag) = segment.split_last_chunk::<TAG_BYTES>().ok_or(NotAuthentic::Segment)?;
         let plain = &mut plain[..text.len()];
         self.0
             .open_separate_gather(nonce(offset, is_last), Aad::empty(), text, tag, plain)
-            .map_err(|_| wrong())?;
+            .map_err(|_| NotAuthentic::Segment)?;
         Ok(text.len())
     }
 }

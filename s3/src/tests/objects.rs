@@ -3,8 +3,7 @@ use std::ops::Range;
 use proto::wire::Encryption;
 
 use super::*;
-use crate::Error;
-use crate::cipher::plain_size;
+use crate::cipher::{NotAuthentic, plain_size};
 
 const FULL: usize = 65_536;
 const PLAIN: usize = 65_520;
@@ -24,7 +23,7 @@ impl Object {
         range: Option<Range<usize>>,
         piece_bytes: usize,
         plain: &mut Vec<u8>,
-    ) -> Result<(), Error> {
+    ) -> Result<(), NotAuthentic> {
         let range = range.map(|range| range.start as u64..range.end as u64);
         let mut decryptor = self.cipher.decryptor(&self.facts, self.stored.len() as u64, range)?;
         let Range { start, end } = decryptor.stored_range();
@@ -35,7 +34,7 @@ impl Object {
         decryptor.finish()
     }
 
-    fn salvage(&self, piece_bytes: usize) -> Result<Vec<u8>, Error> {
+    fn salvage(&self, piece_bytes: usize) -> Result<Vec<u8>, NotAuthentic> {
         let mut stream = self.cipher.stream_decryptor(0);
         let pieces: Result<Vec<_>, _> =
             self.stored.chunks(piece_bytes).map(|piece| stream.push(piece)).collect();
