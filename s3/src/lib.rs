@@ -27,6 +27,7 @@ pub mod copy;
 pub mod cors;
 pub mod delete;
 pub mod digest;
+pub mod encryption;
 pub mod error;
 pub mod etag;
 pub mod expiry;

@@ -12,9 +12,10 @@ use proto::wire::{ChecksumKind, Encryption, Part, Right, S3Facts};
 use proto::{CommandId, ObjectKey, Timestamp};
 
 use crate::access::RequestContext;
-use crate::cipher::{CustomerKey, DataKey, Encrypted, plain_size};
+use crate::cipher::{CustomerKey, Encrypted, plain_size};
 use crate::copy::of_source;
 use crate::digest::{ExpectedBody, ExpectedChecksum, digested};
+use crate::encryption::DataKey;
 use crate::error::{Code, Error};
 use crate::get::{GetRequest, RangeSpec, seconds};
 use crate::put::{Attributes, Condition, PutResult};

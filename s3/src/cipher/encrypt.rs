@@ -12,7 +12,8 @@ use client::{Source, SourceError};
 use env::AlignedBuf;
 
 use super::segments::{FULL_BYTES, PLAIN_BYTES, SegmentKey, TAG_BYTES};
-use super::{Cipher, DataKey, StreamKey, length};
+use super::{Cipher, StreamKey, length};
+use crate::encryption::DataKey;
 
 /// The longest piece, which is the largest size of the pool.
 const PIECE_BYTES_MAX: usize = 8 << 20;

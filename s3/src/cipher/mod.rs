@@ -13,7 +13,6 @@ mod decrypt;
 mod encrypt;
 mod error;
 mod parts;
-mod requests;
 mod segments;
 mod sizes;
 
@@ -31,7 +30,6 @@ pub use decrypt::{Decryptor, StreamDecryptor};
 pub(crate) use encrypt::{Encrypted, Encryptor};
 pub use error::NotAuthentic;
 pub(crate) use parts::PartsKey;
-pub(crate) use requests::DataKey;
 pub use segments::SEGMENT_BYTES;
 use segments::SegmentKey;
 pub(crate) use sizes::{part_at, show_plain_sizes, stored_part_sizes};

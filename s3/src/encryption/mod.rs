@@ -6,8 +6,8 @@ use proto::BucketName;
 use proto::prost::Message;
 use proto::wire::{Encryption, S3Facts};
 
-use super::{Cipher, CustomerKey, PartsKey, SseMode, is_authenticated};
 use crate::access::RequestContext;
+use crate::cipher::{Cipher, CustomerKey, PartsKey, SseMode, is_authenticated};
 use crate::error::{Code, Error};
 use crate::key_error::KeyError;
 
