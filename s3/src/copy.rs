@@ -10,8 +10,9 @@ use proto::ObjectKey;
 use proto::wire::{ChecksumKind, Right, S3Facts, SourceExpectation, Tags};
 
 use crate::access::RequestContext;
-use crate::cipher::{SseMode, stored_part_sizes};
+use crate::cipher::stored_part_sizes;
 use crate::digest::{ExpectedBody, ExpectedChecksum};
+use crate::encryption::SseMode;
 use crate::error::{Code, Error};
 use crate::get::GetRequest;
 use crate::put::{Attributes, Condition, PutResult};

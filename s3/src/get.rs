@@ -10,12 +10,12 @@ use proto::wire::{Right, Versioning};
 use proto::{ObjectKey, Timestamp};
 
 use crate::access::RequestContext;
-use crate::cipher::{CustomerKey, show_plain_sizes};
+use crate::cipher::CustomerKey;
+use crate::encryption::{Decryption, show_plain_sizes};
 use crate::error::{Code, Error};
 use crate::etag::{self, Matches};
 use crate::limits::Transfer;
 use crate::memory::Purpose;
-use crate::verify::Decryption;
 use crate::versions;
 
 /// How often a get restarts when other requests keep replacing the object.

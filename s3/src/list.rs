@@ -7,7 +7,7 @@ use proto::limits::LIST_PAGE_MAX;
 use proto::wire::{ListUploads, Right, Upload};
 
 use crate::access::RequestContext;
-use crate::cipher::show_plain_sizes;
+use crate::encryption::show_plain_sizes;
 use crate::error::Error;
 
 /// A request for one page of a listing.

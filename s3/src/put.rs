@@ -13,9 +13,9 @@ use proto::wire::{CreateUpload, Encryption, Lock, Right, S3Facts};
 use proto::{CommandId, ObjectKey, Timestamp};
 
 use crate::access::RequestContext;
-use crate::cipher::{Encrypted, SseMode};
+use crate::cipher::Encrypted;
 use crate::digest::{ExpectedBody, digested};
-use crate::encryption::DataKey;
+use crate::encryption::{DataKey, SseMode};
 use crate::error::{Code, Error};
 use crate::etag::{self, Matches};
 use crate::get::{missing, read_head};

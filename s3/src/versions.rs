@@ -7,7 +7,7 @@ use proto::wire::Versioning;
 use proto::{ObjectKey, Version};
 
 use crate::access::RequestContext;
-use crate::cipher::show_plain_sizes;
+use crate::encryption::show_plain_sizes;
 use crate::error::{Code, Error};
 use crate::list::ListRequest;
 

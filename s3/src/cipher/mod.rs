@@ -32,20 +32,8 @@ pub use error::NotAuthentic;
 pub(crate) use parts::PartsKey;
 pub use segments::SEGMENT_BYTES;
 use segments::SegmentKey;
-pub(crate) use sizes::{part_at, show_plain_sizes, stored_part_sizes};
+pub(crate) use sizes::{part_at, stored_part_sizes};
 pub use sizes::{plain_part_sizes, plain_size};
-
-/// How an object that is put will be encrypted.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum SseMode {
-    /// The default encryption of the bucket applies.
-    #[default]
-    BucketDefault,
-    /// The cluster stores the key.
-    SseS3,
-    /// Only the client has the key.
-    SseC(CustomerKey),
-}
 
 /// A key that a client sends with each request.
 #[derive(Clone, PartialEq, Eq)]

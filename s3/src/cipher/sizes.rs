@@ -1,6 +1,5 @@
 //! The conversion between stored and plain sizes. It needs no key.
 
-use client::S3Object;
 use proto::wire::{PartSizes, S3Facts};
 
 use super::{is_authenticated, segments};
@@ -18,14 +17,6 @@ pub fn plain_part_sizes(facts: &S3Facts) -> Vec<PartSizes> {
 /// The reverse of [`plain_part_sizes`].
 pub(crate) fn stored_part_sizes(facts: &S3Facts) -> Vec<PartSizes> {
     convert(facts, segments::stored_size)
-}
-
-/// Turns the cluster's description of an object into the one for S3 clients.
-pub(crate) fn show_plain_sizes(object: &mut S3Object) {
-    if object.facts.encryption.is_some() {
-        object.info.size = plain_size(object.info.size, &object.facts);
-        object.facts.part_sizes = plain_part_sizes(&object.facts);
-    }
 }
 
 /// An imported object is one stream whatever its parts, so their sizes are plain ones in the cluster as well.

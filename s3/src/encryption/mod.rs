@@ -1,15 +1,34 @@
-//! The keys that the requests of S3 clients need.
+//! Server-side encryption, as S3 clients see it: SSE-S3 and SSE-C.
+//!
+//! This module decides whether a request encrypts, and finds the key for it. The cipher itself knows no requests.
+
+mod decryption;
 
 use bytes::Bytes;
+use client::S3Object;
 use env::Env;
 use proto::BucketName;
 use proto::prost::Message;
 use proto::wire::{Encryption, S3Facts};
 
 use crate::access::RequestContext;
-use crate::cipher::{Cipher, CustomerKey, PartsKey, SseMode, is_authenticated};
+use crate::cipher::{Cipher, CustomerKey, PartsKey, is_authenticated, plain_part_sizes, plain_size};
 use crate::error::{Code, Error};
 use crate::key_error::KeyError;
+
+pub(crate) use decryption::Decryption;
+
+/// How an object that is put will be encrypted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum SseMode {
+    /// The default encryption of the bucket applies.
+    #[default]
+    BucketDefault,
+    /// The cluster stores the key.
+    SseS3,
+    /// Only the client has the key.
+    SseC(CustomerKey),
+}
 
 /// The key of a new object, and its sealed form.
 pub(crate) struct DataKey {
@@ -94,5 +113,25 @@ impl<E: Env> RequestContext<E> {
         let Some(encryption) = &created.encryption else { return Ok(None) };
         let keys = self.gateway().keys_for_reading(&self.caller.tenant, &encryption.sealed_key).await?;
         Ok(keys.parts_key(self.caller.tenant.as_str(), encryption)?)
+    }
+}
+
+/// Turns the cluster's description of an object into the one for S3 clients.
+pub(crate) fn show_plain_sizes(object: &mut S3Object) {
+    if object.facts.encryption.is_some() {
+        object.info.size = plain_size(object.info.size, &object.facts);
+        object.facts.part_sizes = plain_part_sizes(&object.facts);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A request that is printed does not show the customer's key.
+    #[test]
+    fn customer_keys_are_not_printed() {
+        let own = CustomerKey::new(&[4; 32]).unwrap();
+        assert_eq!(format!("{:?}", SseMode::SseC(own)), "SseC(CustomerKey)");
     }
 }

@@ -1,5 +1,4 @@
 use super::*;
-use crate::cipher::SseMode;
 use crate::{KeyError, KeyId};
 
 fn legacy_ring() -> KeyRing {
@@ -124,5 +123,4 @@ fn objects_need_their_customer_key() {
         assert_eq!(opened, [true, false, false]);
     }
     assert!(CustomerKey::new(&[1; 31]).is_none());
-    assert_eq!(format!("{:?}", SseMode::SseC(own)), "SseC(CustomerKey)");
 }

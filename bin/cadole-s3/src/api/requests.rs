@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use proto::Timestamp;
 use s3::acl::{Acl, AclGrant};
-use s3::cipher::{CustomerKey, SseMode};
+use s3::cipher::CustomerKey;
+use s3::encryption::SseMode;
 use s3::get::RangeSpec;
 use s3::put::Attributes;
 use s3::{Code, Error};
