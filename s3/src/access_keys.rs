@@ -7,7 +7,7 @@ use proto::text::hex;
 use proto::wire::{AccessKey, Grant, Right};
 
 use crate::key_error::KeyError;
-use crate::keychain::prepare;
+use crate::keychain::ensure_tenant_key;
 use crate::ring::KeyRing;
 
 /// Prefix of the ids of new keys.
@@ -64,6 +64,6 @@ pub async fn seal<E: Env>(
     key: AccessKey,
     secret: &str,
 ) -> Result<AccessKey, KeyError> {
-    prepare(cluster, ring, &key.tenant).await?;
+    ensure_tenant_key(cluster, ring, &key.tenant).await?;
     Ok(ring.sealer(cluster).await?.seal_secret(cluster.env().rng(), key, secret))
 }

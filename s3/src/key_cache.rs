@@ -77,7 +77,7 @@ impl<E: Env> Gateway<E> {
         sealed: &[u8],
     ) -> Result<Arc<Keychain>, KeyError> {
         let Some(id) = KeyId::of_sealed(sealed) else { return Ok(Arc::new(Keychain::new(self.ring()))) };
-        if let Some(keys) = self.cached_keys(tenant).filter(|keys| keys.key(tenant.as_str(), id).is_ok()) {
+        if let Some(keys) = self.cached_keys(tenant).filter(|keys| keys.has_open_key(tenant.as_str(), id)) {
             return Ok(keys);
         }
         self.cache_keys(tenant, Box::pin(Keychain::for_reading(self.cluster(), self.ring(), tenant.as_str())))

@@ -199,7 +199,12 @@ impl Keychain {
         opened.ok_or(KeyError::NotAuthentic(id))
     }
 
-    pub(crate) fn open_with(
+    /// Opens the key of an object. An object with SSE-C needs `customer_key`.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`open`](Self::open), and `NotAuthentic` for a wrong customer's key.
+    pub fn open_with(
         &self,
         tenant: &str,
         encryption: &Encryption,
@@ -216,25 +221,32 @@ impl Keychain {
         Ok(Cipher::new(SecretKey::parse(&key).ok_or_else(wrong)?, parts_key))
     }
 
-    /// Returns `None` for format 1.
-    pub(crate) fn parts_key(
-        &self,
-        tenant: &str,
-        encryption: &Encryption,
-    ) -> Result<Option<PartsKey>, KeyError> {
+    /// The key for the MACs of an upload, which needs no customer's key. Returns `None` for format 1.
+    ///
+    /// # Errors
+    ///
+    /// When the upload's tenant key is not available.
+    pub fn parts_key(&self, tenant: &str, encryption: &Encryption) -> Result<Option<PartsKey>, KeyError> {
         let derive = |id| Ok(PartsKey::new(self.key(tenant, id)?, encryption));
         KeyId::of_sealed(&encryption.sealed_key).map(derive).transpose()
     }
 
-    pub(crate) fn writes_legacy(&self) -> bool {
+    /// Whether new objects get format 1.
+    pub fn writes_legacy(&self) -> bool {
         self.legacy.is_some()
     }
 
-    pub(crate) fn can_write(&self, tenant: &str) -> bool {
+    /// Whether a key for new objects of the tenant is open.
+    pub fn can_write(&self, tenant: &str) -> bool {
         self.writes_legacy() || self.newest(tenant).is_ok()
     }
 
-    pub(crate) fn key(&self, tenant: &str, id: KeyId) -> Result<&SecretKey, KeyError> {
+    /// Whether this key of the tenant is open.
+    pub fn has_open_key(&self, tenant: &str, id: KeyId) -> bool {
+        self.key(tenant, id).is_ok()
+    }
+
+    fn key(&self, tenant: &str, id: KeyId) -> Result<&SecretKey, KeyError> {
         let found = self.tenants.get(tenant).and_then(|keys| keys.iter().find(|key| key.id == id));
         found
             .ok_or_else(|| KeyError::MissingTenantKey(tenant.to_owned(), id))?
@@ -259,7 +271,11 @@ impl Keychain {
 
 /// Gives a tenant its key before its first object, so that backups have the key in time. A refusal, as for a frozen or an erased
 /// tenant, is no error: the first encrypted put asks again.
-pub(crate) async fn prepare<E: Env>(
+///
+/// # Errors
+///
+/// When the cluster is unresponsive, or the ring lacks the cluster's sealing key.
+pub async fn ensure_tenant_key<E: Env>(
     cluster: &Cluster<E>,
     ring: &KeyRing,
     tenant: &str,

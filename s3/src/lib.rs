@@ -61,7 +61,7 @@ pub use access::{Caller, Gateway, RequestContext, Settings};
 pub use error::{Code, Error};
 pub use key_cache::TENANT_KEY_TTL;
 pub use key_error::KeyError;
-pub use keychain::Keychain;
+pub use keychain::{Keychain, ensure_tenant_key};
 pub use limits::Limits;
 pub use ring::KeyRing;
 pub use seal::KeyId;

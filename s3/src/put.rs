@@ -227,7 +227,8 @@ impl<E: Env> RequestContext<E> {
             attributes;
         let size_hint = expected.size.or(expected.size_max.filter(|bytes| *bytes < BOUND_AS_HINT_MAX));
         let (source, sums) = digested(self.gateway(), source, expected);
-        let (source, size_hint) = Encrypted::new(source, data_key.as_ref(), 0, size_hint);
+        let cipher = data_key.as_ref().map(|data_key| &data_key.cipher);
+        let (source, size_hint) = Encrypted::new(source, cipher, 0, size_hint);
         let options =
             PutOptions { content_type, user_metadata, precondition: *precondition, size_hint, timeout: None };
         let encryption = data_key.as_ref().map(|data_key| data_key.encryption.clone());

@@ -253,7 +253,8 @@ impl KeyRing {
         self.keys.iter().all(|key| key.is_legacy)
     }
 
-    pub(crate) fn active(&self) -> impl Iterator<Item = &RingKey> {
+    /// The keys that are not retired.
+    pub fn active(&self) -> impl Iterator<Item = &RingKey> {
         self.keys.iter().filter(|key| !key.is_retired)
     }
 

@@ -12,7 +12,7 @@ use proto::wire::{ChecksumKind, Encryption, Part, Right, S3Facts};
 use proto::{CommandId, ObjectKey, Timestamp};
 
 use crate::access::RequestContext;
-use crate::cipher::{CustomerKey, Encrypted, plain_size};
+use crate::cipher::{Cipher, CustomerKey, Encrypted, plain_size};
 use crate::copy::of_source;
 use crate::digest::{ExpectedBody, ExpectedChecksum, digested};
 use crate::encryption::DataKey;
@@ -124,7 +124,8 @@ impl<E: Env> RequestContext<E> {
         let salt = if data_key.is_some() { self.env().rng().u64().max(1) } else { 0 };
         let (size, received) = (expected.size, AtomicU64::new(0));
         let (source, sums) = digested(self.gateway(), Counted(source, &received), expected);
-        let (source, size) = Encrypted::new(source, data_key.as_ref(), salt, size);
+        let cipher = data_key.as_ref().map(|data_key| &data_key.cipher);
+        let (source, size) = Encrypted::new(source, cipher, salt, size);
         let hint_encryption =
             data_key.as_ref().map(|data_key| data_key.encryption_of(salt)).unwrap_or_default();
         let encryption =
@@ -132,8 +133,7 @@ impl<E: Env> RequestContext<E> {
         let mut kept = S3Facts::default();
         let facts = async {
             kept = S3Facts { encryption, ..sums.await? };
-            if let Some(parts_key) = data_key.as_ref().and_then(|data_key| data_key.cipher.parts_key.as_ref())
-            {
+            if let Some(parts_key) = cipher.and_then(Cipher::parts_key) {
                 parts_key.sign_part(number, received.load(Ordering::Relaxed), &mut kept);
             }
             Ok(Some(kept.clone()))

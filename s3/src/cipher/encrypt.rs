@@ -13,22 +13,21 @@ use env::AlignedBuf;
 
 use super::segments::{FULL_BYTES, PLAIN_BYTES, SegmentKey, TAG_BYTES};
 use super::{Cipher, StreamKey, length};
-use crate::encryption::DataKey;
 
 /// The longest piece, which is the largest size of the pool.
 const PIECE_BYTES_MAX: usize = 8 << 20;
 
 /// A source whose bytes are encrypted, if the object has a key.
-pub(crate) struct Encrypted<S> {
+pub struct Encrypted<S> {
     source: S,
     encryptor: Option<Box<Encryptor>>,
 }
 
 impl<S> Encrypted<S> {
     /// A whole stream. Also converts the hint of its plain size into a hint of its stored size.
-    pub(crate) fn new(source: S, key: Option<&DataKey>, salt: u64, size: Option<u64>) -> (Self, Option<u64>) {
-        let size = size.map(|size| key.map_or(size, |key| key.cipher.stored_size(size)));
-        let encryptor = key.map(|key| Encryptor::new(&key.cipher, salt, 0..size.unwrap_or(u64::MAX), true));
+    pub fn new(source: S, cipher: Option<&Cipher>, salt: u64, size: Option<u64>) -> (Self, Option<u64>) {
+        let size = size.map(|size| cipher.map_or(size, |cipher| cipher.stored_size(size)));
+        let encryptor = cipher.map(|cipher| Encryptor::new(cipher, salt, 0..size.unwrap_or(u64::MAX), true));
         (Self::with(source, encryptor), size)
     }
 

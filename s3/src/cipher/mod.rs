@@ -21,19 +21,19 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use client::Source;
+use md5::{Digest, Md5};
 use proto::wire::{Encryption, S3Facts};
 
-use crate::digest::md5;
 use crate::seal::{KeyId, SecretKey};
 use counter::CounterKey;
 pub use decrypt::{Decryptor, StreamDecryptor};
-pub(crate) use encrypt::{Encrypted, Encryptor};
+pub use encrypt::Encrypted;
+pub(crate) use encrypt::Encryptor;
 pub use error::NotAuthentic;
-pub(crate) use parts::PartsKey;
+pub use parts::PartsKey;
 pub use segments::SEGMENT_BYTES;
 use segments::SegmentKey;
-pub(crate) use sizes::{part_at, stored_part_sizes};
-pub use sizes::{plain_part_sizes, plain_size};
+pub use sizes::{part_at, plain_part_sizes, plain_size, stored_part_sizes};
 
 /// A key that a client sends with each request.
 #[derive(Clone, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl CustomerKey {
 
     /// The MD5 of the key, by which requests and responses identify it.
     pub fn md5(&self) -> Bytes {
-        md5(&self.0.0)
+        Md5::digest(self.0.0).to_vec().into()
     }
 }
 
@@ -124,7 +124,13 @@ impl Cipher {
         StreamDecryptor::new(self.stream_key(salt))
     }
 
-    pub(crate) fn is_authenticated(&self) -> bool {
+    /// The key for the MACs of the object's parts. `None` for format 1.
+    pub fn parts_key(&self) -> Option<&PartsKey> {
+        self.parts_key.as_ref()
+    }
+
+    /// Whether the object has format 2.
+    pub fn is_authenticated(&self) -> bool {
         self.parts_key.is_some()
     }
 

@@ -30,29 +30,30 @@ fn salts(facts: &S3Facts) -> impl Iterator<Item = u64> {
 
 /// The key for the MACs of one upload.
 #[derive(Clone, Debug)]
-pub(crate) struct PartsKey(SecretKey);
+pub struct PartsKey(SecretKey);
 
 impl PartsKey {
     pub(crate) fn new(tenant_key: &SecretKey, encryption: &Encryption) -> Self {
         Self(tenant_key.derive(&[b"parts", &encryption.sealed_key]))
     }
 
-    pub(crate) fn sign_part(&self, number: u32, plain_size: u64, facts: &mut S3Facts) {
+    /// Puts the MAC of a part into its facts, which have its salt and its MD5.
+    pub fn sign_part(&self, number: u32, plain_size: u64, facts: &mut S3Facts) {
         store(&self.of_part(number, plain_size, facts), facts);
     }
 
-    pub(crate) fn check_part(
-        &self,
-        number: u32,
-        plain_size: u64,
-        facts: &S3Facts,
-    ) -> Result<(), NotAuthentic> {
+    /// Checks the MAC of [`sign_part`](Self::sign_part).
+    ///
+    /// # Errors
+    ///
+    /// When the number, the size, the salt or the MD5 of the part was changed.
+    pub fn check_part(&self, number: u32, plain_size: u64, facts: &S3Facts) -> Result<(), NotAuthentic> {
         let is_authentic = is_stored(&self.of_part(number, plain_size, facts), facts);
         if is_authentic { Ok(()) } else { Err(NotAuthentic::Part(number)) }
     }
 
-    /// `facts` have the stored sizes of the parts.
-    pub(crate) fn sign_list(&self, facts: &mut S3Facts) {
+    /// Puts the MAC of all parts and the plain size into the facts of an object, which have the stored sizes of the parts.
+    pub fn sign_list(&self, facts: &mut S3Facts) {
         let size = streams(facts).fold(0, |sum: u64, stream| sum.saturating_add(plain_size(stream.size)));
         facts.encryption.iter_mut().for_each(|encryption| encryption.plain_size = Some(size));
         store(&self.of_list(facts), facts);

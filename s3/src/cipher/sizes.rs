@@ -15,7 +15,7 @@ pub fn plain_part_sizes(facts: &S3Facts) -> Vec<PartSizes> {
 }
 
 /// The reverse of [`plain_part_sizes`].
-pub(crate) fn stored_part_sizes(facts: &S3Facts) -> Vec<PartSizes> {
+pub fn stored_part_sizes(facts: &S3Facts) -> Vec<PartSizes> {
     convert(facts, segments::stored_size)
 }
 
@@ -31,7 +31,7 @@ fn convert(facts: &S3Facts, size_of: fn(u64) -> u64) -> Vec<PartSizes> {
 }
 
 /// Locates a byte: the index of its part, its offset in the part, and the bytes from there to the end of the part.
-pub(crate) fn part_at(sizes: &[PartSizes], offset: u64) -> Option<(usize, u64, u64)> {
+pub fn part_at(sizes: &[PartSizes], offset: u64) -> Option<(usize, u64, u64)> {
     let (mut parts, mut left) = (0, offset);
     for alike in sizes {
         let bytes = u64::from(alike.parts).saturating_mul(alike.size);

@@ -22,7 +22,7 @@ use proto::limits::{KEY_REPORT_LIFE_MS, REWRAPS_MAX};
 use proto::wire::{self, AccessKey, GatewayKeys, ListTenantKeysReply, RetireSealingKeys, TenantKey};
 
 use crate::key_error::KeyError;
-use crate::keychain::prepare;
+use crate::keychain::ensure_tenant_key;
 use crate::ring::{KeyRing, from_level_3};
 use crate::seal::KeyId;
 use crate::sealer::Sealer;
@@ -116,7 +116,7 @@ pub async fn reseal<E: Env>(
         }
     }
     for tenant in &keyless {
-        prepare(cluster, ring, tenant).await?;
+        ensure_tenant_key(cluster, ring, tenant).await?;
     }
     Ok(done)
 }

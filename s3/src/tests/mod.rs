@@ -10,11 +10,11 @@ use std::task::{Context, Poll, Waker};
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use env::Rng;
+use md5::{Digest, Md5};
 use proto::text::hex;
 use proto::wire::{AccessKey, Grant, PartSizes, S3Facts, TenantKey};
 
 use crate::cipher::{Cipher, CustomerKey, Encryptor};
-use crate::digest::md5;
 use crate::seal::SecretKey;
 use crate::{KeyRing, Keychain};
 
@@ -28,6 +28,10 @@ impl Rng for Constant {
     fn fill(&self, bytes: &mut [u8]) {
         bytes.fill(self.0);
     }
+}
+
+fn md5(bytes: &[u8]) -> Bytes {
+    Md5::digest(bytes).to_vec().into()
 }
 
 fn ring() -> KeyRing {
