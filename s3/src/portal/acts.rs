@@ -37,8 +37,8 @@ impl<E: Env> Portal<E> {
                 let (code, invitation) =
                     new_invitation(rng, tenant, &invite.name, invite.role(), self.now_ms());
                 let invited = wire::PortalInvited { code, expires_ms: invitation.expires_ms };
-                let keys = self.gateway.keys_for_writing(tenant).await?;
-                act.invitation = Some(proofs::prove_invitation(&keys, rng, invitation)?);
+                let keys = self.gateway.keys_for_writing(tenant).await.map_err(unavailable)?;
+                act.invitation = Some(proofs::prove_invitation(&keys, rng, invitation).map_err(unavailable)?);
                 return Ok(Some(Answer::Invited(invited)));
             }
             Call::CreateBucket(_) => {
@@ -65,7 +65,7 @@ impl<E: Env> Portal<E> {
             ..Default::default()
         };
         check_key(&key, created_ms)?;
-        let sealer = self.gateway.ring().sealer(self.gateway.cluster()).await?;
+        let sealer = self.gateway.ring().sealer(self.gateway.cluster()).await.map_err(unavailable)?;
         act.key = Some(sealer.seal_secret(rng, key.clone(), &secret));
         Ok(Some(Answer::NewKey(wire::PortalNewKey { key: Some(key), secret })))
     }
@@ -79,7 +79,7 @@ impl<E: Env> Portal<E> {
         if key.id != id || key.tenant != tenant.as_str() {
             return Err(PortalRefusal::no_such_key());
         }
-        self.gateway.ring().open_secret(&key)?;
+        self.gateway.ring().open_secret(&key).map_err(unavailable)?;
         Ok(key)
     }
 }

@@ -24,7 +24,7 @@ use proto::wire::{PortalAct, PortalProblem, PortalRefusal, PortalRequest, Portal
 use proto::{TenantName, wire};
 use tokio::sync::Semaphore;
 
-use crate::{Gateway, KeyError};
+use crate::Gateway;
 use budgets::{Budgets, Spender};
 pub use invitations::{add_developer, invite};
 pub use sign_in::VerifiedToken;
@@ -159,7 +159,8 @@ impl<E: Env> Portal<E> {
 
     /// Whether a holder of the tenant's key has given this membership to the session's account.
     async fn is_proven(&self, member: &wire::PortalMember, session: &PortalSession) -> Result<bool> {
-        let keys = self.gateway.keys_for_reading(&member.tenant.parse()?, &member.proof).await?;
+        let tenant = member.tenant.parse()?;
+        let keys = self.gateway.keys_for_reading(&tenant, &member.proof).await.map_err(unavailable)?;
         let proven = proofs::check_member(&keys, member);
         if let Err(error) = &proven {
             tracing::error!(tenant = ?member.tenant, id = ?member.id, %error, "a member of the portal has no valid proof");
@@ -176,12 +177,6 @@ impl<E: Env> Portal<E> {
 
     fn now_ms(&self) -> u64 {
         self.gateway.cluster().now().as_millis()
-    }
-}
-
-impl From<KeyError> for PortalRefusal {
-    fn from(error: KeyError) -> Self {
-        unavailable(error)
     }
 }
 

@@ -80,7 +80,7 @@ impl<E: Env> Portal<E> {
         memberships.iter_mut().for_each(|member| member.proof.clear());
 
         // The ticket is sealed first, so that a failure does not use up the token.
-        let sealer = self.gateway.ring().sealer(cluster).await?;
+        let sealer = self.gateway.ring().sealer(cluster).await.map_err(unavailable)?;
         let ticket = hex(&sealer.seal(self.gateway.env().rng(), TICKET_CONTEXT, &session.encode_to_vec()));
         let tenants = memberships.iter().map(|member| member.tenant.clone()).collect();
         let PortalSession { expires_ms, has_second_factor, .. } = session;
@@ -120,15 +120,13 @@ impl<E: Env> Portal<E> {
     ) -> Result<PortalMember> {
         let invitation = found.filter(|it| it.id == id_of(code) && self.now_ms() < it.expires_ms);
         let invitation = invitation.ok_or_else(PortalRefusal::bad_invitation)?;
-        let keys = self.gateway.keys_for_reading(&invitation.tenant.parse()?, &invitation.proof).await?;
+        let tenant = invitation.tenant.parse()?;
+        let keys = self.gateway.keys_for_reading(&tenant, &invitation.proof).await.map_err(unavailable)?;
         proofs::check_invitation(&keys, &invitation).map_err(|error| {
             tracing::error!(tenant = ?invitation.tenant, %error, "an invitation to the portal has no valid proof");
             PortalRefusal::bad_invitation()
         })?;
-        Ok(proofs::prove_member(
-            &keys,
-            self.gateway.env().rng(),
-            invitation.accepted_by(session.account.clone()),
-        )?)
+        let member = invitation.accepted_by(session.account.clone());
+        proofs::prove_member(&keys, self.gateway.env().rng(), member).map_err(unavailable)
     }
 }
