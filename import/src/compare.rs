@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use env::Env;
+use keys::cipher::Decryptor;
 use proto::limits::NULL_VERSION;
 use proto::text::quoted;
 use proto::wire::{self, Lock, Object};
-use s3::cipher::Decryptor;
 
 use crate::download::Body;
 use crate::error::{Error, Result};

@@ -27,7 +27,7 @@ pub struct Original {
     pub content_type: String,
     /// The user's metadata, without the prefix `x-amz-meta-`.
     pub metadata: Texts,
-    /// The headers that [`s3::put::STORED_HEADERS`] names.
+    /// The headers that a gateway stores with an object, such as `cache-control`.
     pub headers: Texts,
     /// The tags.
     pub tags: Texts,

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use client::{Bucket, Cluster};
 use env::{Env, Monotonic};
+use keys::cipher::Cipher;
+use keys::{KeyRing, Keychain};
 use proto::Request;
 use proto::prost::Message;
 use proto::text::with_causes;
 use proto::wire::{self, Collection, Versioning};
-use s3::cipher::Cipher;
-use s3::{KeyRing, Keychain};
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 use vault::{Link, Rows};
 

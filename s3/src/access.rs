@@ -7,6 +7,7 @@ use std::time::Duration;
 use client::{Bucket, Cluster, Tenant};
 use env::fair::Party;
 use env::{Clock, Env, Lock, Monotonic, SharedLock};
+use keys::{KeyId, KeyRing};
 use proto::limits::ACCESS_KEY_BYTES_MAX;
 use proto::text::quoted;
 use proto::wire::{AccessKey, Grant, RateLimit, Right};
@@ -20,8 +21,6 @@ use crate::health::Health;
 use crate::key_cache::KeyCache;
 use crate::limits::{Limits, RateOwner, Resources};
 use crate::public::{PublicBucket, PublicLookups};
-use crate::ring::KeyRing;
-use crate::seal::KeyId;
 
 /// How long a gateway uses cached access keys and settings of buckets.
 pub(crate) const CACHE_TTL: Duration = Duration::from_secs(10);

@@ -2,13 +2,10 @@
 
 use client::Cluster;
 use env::{Env, Rng};
+use keys::{KeyError, KeyRing, ensure_tenant_key};
 use proto::BucketName;
 use proto::text::hex;
 use proto::wire::{AccessKey, Grant, Right};
-
-use crate::key_error::KeyError;
-use crate::keychain::ensure_tenant_key;
-use crate::ring::KeyRing;
 
 /// Prefix of the ids of new keys.
 const ID: &str = "CADOLE";

@@ -6,11 +6,11 @@
 
 use bytes::Bytes;
 use env::Env;
+use keys::cipher::{plain_part_sizes, stored_part_sizes};
 use proto::text::from_hex;
 use proto::wire::{ChecksumKind, Encryption, NamedPart, Part, PartSizes, Right, S3Facts};
 
 use crate::access::RequestContext;
-use crate::cipher::{plain_part_sizes, stored_part_sizes};
 use crate::digest;
 use crate::error::{Code, Error};
 use crate::put::{Condition, PutResult, Target, conflict, precondition};

@@ -6,11 +6,11 @@
 
 use client::{ObjectInfo, S3Object};
 use env::Env;
+use keys::cipher::stored_part_sizes;
 use proto::ObjectKey;
 use proto::wire::{ChecksumKind, Right, S3Facts, SourceExpectation, Tags};
 
 use crate::access::RequestContext;
-use crate::cipher::stored_part_sizes;
 use crate::digest::{ExpectedBody, ExpectedChecksum};
 use crate::encryption::SseMode;
 use crate::error::{Code, Error};

@@ -5,10 +5,9 @@ use std::fmt;
 
 use client::{CallError, DeleteError, GetError, PutError};
 use env::NetError;
+use keys::KeyError;
+use keys::cipher::NotAuthentic;
 use proto::{ErrorCode, InvalidInput, Remedy};
-
-use crate::cipher::NotAuthentic;
-use crate::key_error::KeyError;
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $status:literal;)*) => {

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use client::{Bucket, GetOptions, Lender, ObjectStream, S3Object, Source, SourceError};
 use env::Env;
+use keys::cipher::CustomerKey;
 use proto::wire::{Right, Versioning};
 use proto::{ObjectKey, Timestamp};
 
 use crate::access::RequestContext;
-use crate::cipher::CustomerKey;
 use crate::encryption::{Decryption, show_plain_sizes};
 use crate::error::{Code, Error};
 use crate::etag::{self, Matches};

@@ -4,12 +4,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use env::{Clock, Env, Monotonic};
+use keys::{KeyError, KeyId};
 use proto::ErrorCode;
 use tokio::sync::Mutex;
 
 use crate::access::Gateway;
-use crate::key_error::KeyError;
-use crate::seal::KeyId;
 
 /// The metadata service has this time to answer. The election of a leader takes less.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);

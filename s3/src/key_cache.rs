@@ -6,16 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Clock, Env, Monotonic, Rng};
+use keys::{KeyError, KeyId, KeyRing, Keychain};
 use proto::TenantName;
 use proto::limits::KEY_REPORT_MS;
 use proto::wire::ReportSealingKeys;
 use tracing::debug;
 
 use crate::access::{Caller, Gateway};
-use crate::key_error::KeyError;
-use crate::keychain::Keychain;
-use crate::ring::KeyRing;
-use crate::seal::KeyId;
 
 /// A gateway uses a cached tenant key at most this long after it has asked for the key. This bounds the delay of an erasure.
 pub const TENANT_KEY_TTL: Duration = Duration::from_secs(10);

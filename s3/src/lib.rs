@@ -7,8 +7,8 @@
 //! HTTP and XML belong to the program `bin/cadole-s3`, so all of this crate runs in the simulator.
 //!
 //! * [`access`]: authentication and grants. [`access_keys`]: new access keys. `access_key_use`: reports of their last use.
-//! * [`ring`]: sealing keys. [`Keychain`]: tenant keys. `key_cache`: both in a gateway. `seal`, [`Sealer`]: values that metadata servers
-//!   cannot read or change. [`rotation`]: a new sealing key. [`cipher`]: encryption of objects.
+//! * [`encryption`]: which requests encrypt, and with which key. `key_cache`: the keys in a gateway's memory. The keys themselves and
+//!   the cipher are in the crate [`keys`].
 //! * [`digest`]: MD5 and the other checksums, computed beside the put, and compared before anything becomes visible.
 //! * `limits`, `memory`, `rate`: how tenants share a gateway. `health`: whether it can serve.
 //! * [`put`], [`get`], [`copy`], [`delete`], [`uploads`], [`complete`], [`list`], [`versions`], [`buckets`], `locks`: the operations.
@@ -21,7 +21,6 @@ mod access_key_use;
 pub mod access_keys;
 pub mod acl;
 pub mod buckets;
-pub mod cipher;
 pub mod complete;
 pub mod copy;
 pub mod cors;
@@ -34,8 +33,6 @@ pub mod expiry;
 pub mod get;
 mod health;
 mod key_cache;
-mod key_error;
-mod keychain;
 mod limits;
 pub mod list;
 mod locks;
@@ -46,23 +43,11 @@ pub mod portal;
 pub mod public;
 pub mod put;
 mod rate;
-pub mod ring;
-pub mod rotation;
-mod seal;
-mod sealer;
-#[cfg(test)]
-mod tests;
 pub mod uploads;
 pub mod veeam;
-pub mod verify;
 pub mod versions;
 
 pub use access::{Caller, Gateway, RequestContext, Settings};
 pub use error::{Code, Error};
 pub use key_cache::TENANT_KEY_TTL;
-pub use key_error::KeyError;
-pub use keychain::{Keychain, ensure_tenant_key};
 pub use limits::Limits;
-pub use ring::KeyRing;
-pub use seal::KeyId;
-pub use sealer::Sealer;

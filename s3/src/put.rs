@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use client::{Bucket, CreatedVersion, Lender, Precondition, PutOptions, Source};
 use env::Env;
+use keys::cipher::Encrypted;
 use proto::limits::{
     OBJECT_BYTES_MAX, TAG_NAME_CHARS_MAX, TAG_VALUE_CHARS_MAX, TAGS_MAX, check_user_metadata,
 };
@@ -13,7 +14,6 @@ use proto::wire::{CreateUpload, Encryption, Lock, Right, S3Facts};
 use proto::{CommandId, ObjectKey, Timestamp};
 
 use crate::access::RequestContext;
-use crate::cipher::Encrypted;
 use crate::digest::{ExpectedBody, digested};
 use crate::encryption::{DataKey, SseMode};
 use crate::error::{Code, Error};

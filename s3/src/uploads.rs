@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use client::{Lender, Source, SourceError};
 use env::{Env, Rng};
+use keys::cipher::{Cipher, CustomerKey, Encrypted, plain_size};
 use proto::limits::{LIST_PAGE_MAX, PARTS_MAX};
 use proto::text::{from_hex, hex};
 use proto::wire::{ChecksumKind, Encryption, Part, Right, S3Facts};
 use proto::{CommandId, ObjectKey, Timestamp};
 
 use crate::access::RequestContext;
-use crate::cipher::{Cipher, CustomerKey, Encrypted, plain_size};
 use crate::copy::of_source;
 use crate::digest::{ExpectedBody, ExpectedChecksum, digested};
 use crate::encryption::DataKey;

@@ -6,11 +6,11 @@ use client::Cluster;
 use env::{Env, Rng};
 use futures_util::stream::try_unfold;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
+use keys::verify::{Verdict, cipher_of, sample_bytes};
+use keys::{KeyError, KeyId, KeyRing, Keychain};
 use proto::prost::Message;
 use proto::text::quoted;
 use proto::wire::{self, Collection, CopyRow, Point, RowName, Summary};
-use s3::verify::{Verdict, cipher_of, sample_bytes};
-use s3::{KeyError, KeyId, KeyRing, Keychain};
 use serde::{Deserialize, Serialize};
 
 use crate::task::spawned;
@@ -242,7 +242,7 @@ impl<E: Env> Check<E> {
         let bytes =
             sample_bytes(cipher.as_ref(), object.size, self.sample.map_or(u64::MAX, |_| SAMPLE_BYTES_MAX));
         let stream = self.vault.open_row(of, &row.name(), None, 0..bytes).await?;
-        match s3::verify::object(stream, cipher, |bytes| self.link.pass(self.vault.env().clock(), bytes))
+        match keys::verify::object(stream, cipher, |bytes| self.link.pass(self.vault.env().clock(), bytes))
             .await?
         {
             Verdict::Spoilt(reason) => Err(Error::Unreadable(reason)),

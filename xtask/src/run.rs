@@ -88,8 +88,8 @@ pub(crate) enum Profile {
 /// The crates on the path of a request that `Dev` optimises less. Generic code is compiled in the crate that uses it.
 const OPTIMIZED: &str = "cadole-benches cadole-cadoled cadole-client cadole-daemon cadole-gateway cadole-meta cadole-node cadole-os \
                          cadole-placement cadole-s3 cadole-state cadole-store cadole-env cadole-meta-daemon cadole-node-daemon cadole-proto \
-                         futures-util http httparse hyper hyper-util io-uring md5-many openraft openraft-rt quinn quinn-proto \
-                         quinn-udp rustls s3s tracing-subscriber";
+                         cadole-keys futures-util http httparse hyper hyper-util io-uring md5-many openraft openraft-rt quinn \
+                         quinn-proto quinn-udp rustls s3s tracing-subscriber";
 
 /// The programs of a cluster: the daemon, the operators' tool and the S3 gateway.
 pub(crate) const CLUSTER: [&str; 3] = ["cadoled", "clusterctl", "cadole-s3"];

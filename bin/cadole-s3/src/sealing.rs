@@ -5,9 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
+use keys::KeyRing;
 use os::Host;
 use proto::text::with_causes;
-use s3::{Gateway, KeyRing};
+use s3::Gateway;
 use tracing::{error, info};
 
 const READ_EVERY: Duration = Duration::from_millis(500);

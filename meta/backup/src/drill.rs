@@ -2,6 +2,8 @@
 
 use client::{Admin, GetError, GetOptions};
 use env::{Env, Snapshots};
+use keys::verify::{Verdict, cipher_of, sample_bytes};
+use keys::{KeyRing, Keychain};
 use meta::raft::Replica;
 use meta::state::apply::restored::{Census, census};
 use meta::state::checks::verify;
@@ -9,11 +11,9 @@ use meta::state::features::get;
 use proto::limits::NULL_VERSION;
 use proto::text::quoted;
 use proto::{ErrorCode, wire};
-use s3::verify::{Verdict, cipher_of, sample_bytes};
-use s3::{KeyRing, Keychain};
 
 use crate::Error;
-use crate::keys::{self, KeyCounts};
+use crate::keys::KeyCounts;
 
 /// Larger states are only counted, since the check of all references keeps each extent in memory.
 const VERIFIED_EXTENTS_MAX: u64 = 2_000_000;
@@ -70,7 +70,7 @@ pub async fn run<E: Env, K: Snapshots>(
             ));
         }
         let others = findings.len();
-        let keys = keys::check(state, kv, keychain.as_mut(), &mut findings)?;
+        let keys = crate::keys::check(state, kv, keychain.as_mut(), &mut findings)?;
         let key_findings = findings.len() - others;
         Ok::<_, Error>(Evidence {
             census,
@@ -117,7 +117,7 @@ async fn read<E: Env>(
     let stream = admin
         .open_described(wire::GetObject { version, ..call }, answer, options)
         .map_err(|error| error.to_string())?;
-    match s3::verify::object(stream.keep_extents(), cipher, |_| async {}).await {
+    match keys::verify::object(stream.keep_extents(), cipher, |_| async {}).await {
         Ok(Verdict::Spoilt(reason)) => Err(reason),
         Ok(verdict) => Ok(Some((bytes, verdict == Verdict::Decrypted))),
         Err(GetError::Changed { .. }) => Ok(None),

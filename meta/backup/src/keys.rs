@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use env::KvRead;
+use keys::{KeyError, KeyId, Keychain};
 use meta::state::MetaState;
 use meta::state::features::keys::census::for_each_encrypted;
 use proto::text::quoted;
 use proto::wire::{Encryption, TenantKeys};
-use s3::{KeyError, KeyId, Keychain};
 
 use crate::{Error, invalid};
 

@@ -7,9 +7,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use client::S3Object;
+use keys::cipher::{Cipher, Decryptor, part_at};
 use proto::wire::S3Facts;
 
-use crate::cipher::{Cipher, Decryptor, part_at};
 use crate::digest::{Checksum, of_part};
 use crate::error::{Code, Error};
 

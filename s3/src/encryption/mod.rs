@@ -7,14 +7,14 @@ mod decryption;
 use bytes::Bytes;
 use client::S3Object;
 use env::Env;
+use keys::KeyError;
+use keys::cipher::{Cipher, CustomerKey, PartsKey, is_authenticated, plain_part_sizes, plain_size};
 use proto::BucketName;
 use proto::prost::Message;
 use proto::wire::{Encryption, S3Facts};
 
 use crate::access::RequestContext;
-use crate::cipher::{Cipher, CustomerKey, PartsKey, is_authenticated, plain_part_sizes, plain_size};
 use crate::error::{Code, Error};
-use crate::key_error::KeyError;
 
 pub(crate) use decryption::Decryption;
 

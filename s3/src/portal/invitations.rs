@@ -3,6 +3,7 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use client::Cluster;
 use env::{Env, Rng};
+use keys::{KeyError, KeyRing, Keychain};
 use proto::TenantName;
 use proto::portal::{DEVELOPMENT_ISSUER, INVITATION_MS};
 use proto::text::hex;
@@ -10,7 +11,6 @@ use proto::wire::manage_portal::Order;
 use proto::wire::{PortalAccount, PortalInvitation, PortalRole};
 
 use super::proofs::{prove_invitation, prove_member};
-use crate::{KeyError, KeyRing, Keychain};
 
 /// Invites a person, for an operator. Returns the code, which cannot be shown again, and the invitation.
 ///

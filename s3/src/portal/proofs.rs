@@ -4,9 +4,8 @@
 //! of the sealing key leaves it valid, and the erasure of the tenant's key ends it.
 
 use env::Rng;
+use keys::{KeyError, Keychain};
 use proto::wire::{PortalInvitation, PortalMember};
-
-use crate::{KeyError, Keychain};
 
 pub(super) fn prove_member(
     keys: &Keychain,

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use client::{Admin, Cluster as Client};
+use keys::KeyRing;
 use placement::FailureDomain;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
 use proto::{BucketName, ByteSize, Failure, Identity, Label, MetaId, NodeId, TenantName, Timestamp, wire};
-use s3::KeyRing;
 use simdaemons::{MetaServer, StorageNode};
 use simhost::kv::{KvAct, KvBugs};
 use simhost::{Death, Host, SimEnv, World};
@@ -445,7 +445,7 @@ impl Cluster {
         operator: &Client<SimEnv>,
         id: &str,
         tenant: &str,
-    ) -> Result<(), s3::KeyError> {
+    ) -> Result<(), keys::KeyError> {
         let ring = lock(&self.sealing).clone();
         let grants = vec![s3::access_keys::Preset::Full.grant(None, "")];
         let key = wire::AccessKey { id: id.into(), tenant: tenant.into(), grants, ..Default::default() };

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use env::Env;
 use futures_util::future::join;
+use keys::KeyRing;
 use proto::wire::manage_portal::Order;
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
 use proto::wire::{self, PortalEmpty, PortalProblem as Problem, PortalRole};
 use s3::portal::{Portal, VerifiedToken};
-use s3::{Gateway, KeyRing, Limits, Settings};
+use s3::{Gateway, Limits, Settings};
 use sim::world::cluster::{BUCKET, Cluster, PROFILE, TENANT};
 use simhost::net::NetFaults;
 use simhost::{Death, SimEnv};

@@ -44,7 +44,7 @@ impl<E: Env> Writer<E> {
         for ((row, task), is_kept) in batch.added.into_iter().zip(tasks).zip(kept) {
             let key = quoted(&row.object().key);
             counts.equal -= u64::from(task.equal.is_some() && !is_kept);
-            match tenant_key(row.object()).filter(|id| keys.key(*id).is_none()).map(s3::KeyId) {
+            match tenant_key(row.object()).filter(|id| keys.key(*id).is_none()).map(keys::KeyId) {
                 Some(id) => {
                     counts.failures.push(format!("{key} needs tenant key {id}, which this cluster lacks"))
                 }
@@ -98,7 +98,7 @@ impl<E: Env> Writer<E> {
         let name = RowName { key: present.key.clone(), version: present.version, point: 0 };
         let transfer = &self.route.transfer;
         let stream = self.target().open_row(&transfer.to, &name, None, 0..present.size).await?;
-        s3::verify::object(stream, None, |bytes| transfer.link.pass(self.target().env().clock(), bytes))
+        keys::verify::object(stream, None, |bytes| transfer.link.pass(self.target().env().clock(), bytes))
             .await
             .map(drop)
     }

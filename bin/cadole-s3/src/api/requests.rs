@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use keys::cipher::CustomerKey;
 use proto::Timestamp;
 use s3::acl::{Acl, AclGrant};
-use s3::cipher::CustomerKey;
 use s3::encryption::SseMode;
 use s3::get::RangeSpec;
 use s3::put::Attributes;

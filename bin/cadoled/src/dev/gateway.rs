@@ -9,10 +9,10 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use keys::KeyRing;
 use launcher::{Layout, S3Gateway, ports};
 use os::rng::OsRng;
 use proto::wire::AccessKey;
-use s3::KeyRing;
 use s3::access_keys::{self, Preset};
 
 use super::{BUCKET, PROFILE, TENANT, bootstrap, word};

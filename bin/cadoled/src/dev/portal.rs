@@ -9,9 +9,9 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use anyhow::Context;
+use keys::KeyRing;
 use launcher::{Daemon, Layout, PORTAL, ports, read_toml, write_toml};
 use proto::wire::PortalRole;
-use s3::KeyRing;
 
 use super::{Access, TENANT, bootstrap};
 

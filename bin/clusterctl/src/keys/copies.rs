@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::Context;
+use keys::KeyId;
 use proto::TenantName;
 use proto::text::{from_hex, hex};
 use proto::wire::{TenantKey, TenantKeys};
-use s3::KeyId;
 use vault::VaultState;
 
 use crate::Session;

@@ -3,12 +3,13 @@
 
 use anyhow::{Context, bail, ensure};
 use client::Cluster;
+use keys::KeyId;
+use keys::rotation::{ErasureStage, RETIRED_KEPT_DAYS, RETIRED_KEPT_MS, wrapping_keys};
 use os::Host;
 use proto::wire::change_request::Change;
 use proto::wire::{self, Sealing, TenantKey, TenantKeys};
 use proto::{ErrorCode, Failure, TenantName};
-use s3::rotation::{ErasureStage, RETIRED_KEPT_DAYS, RETIRED_KEPT_MS, wrapping_keys};
-use s3::{KeyId, TENANT_KEY_TTL};
+use s3::TENANT_KEY_TTL;
 use serde_json::{Value, json};
 
 use super::copies::Copies;
@@ -259,7 +260,7 @@ async fn go_on(
 /// The configured sealing key file, if it belongs to this cluster.
 async fn key_file(session: &Session, cluster: &Cluster<Host>) -> anyhow::Result<KeyFile> {
     let file = KeyFile::configured(session)?;
-    s3::rotation::Sealed::read(cluster).await?.check_is_known(&file.ring, &file.name())?;
+    keys::rotation::Sealed::read(cluster).await?.check_is_known(&file.ring, &file.name())?;
     Ok(file)
 }
 

@@ -4,10 +4,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use keys::{KeyId, KeyRing};
 use os::file::NewFile;
 use proto::Timestamp;
 use proto::wire::TenantKeys;
-use s3::{KeyId, KeyRing};
 
 use crate::Session;
 use crate::protect::parse_time;

@@ -9,8 +9,8 @@ pub(crate) mod sealing;
 pub(crate) mod tenant;
 
 use anyhow::Context;
+use keys::{KeyId, Keychain};
 use proto::wire::change_request::Change;
-use s3::{KeyId, Keychain};
 
 use crate::Session;
 use crate::output::note;
@@ -24,7 +24,7 @@ pub(crate) async fn review(session: &Session, change: &Change) -> anyhow::Result
     match change {
         Change::RetireSealingKeys(asked) => {
             let checked =
-                s3::rotation::retirement(&session.connect().await?, &ring()?).await.context(NEEDS_FILE)?;
+                keys::rotation::retirement(&session.connect().await?, &ring()?).await.context(NEEDS_FILE)?;
             anyhow::ensure!(
                 checked == *asked,
                 "the keys have changed since the request: reject it, and repeat `clusterctl s3 sealing-key rotate`"

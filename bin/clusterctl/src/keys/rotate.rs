@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use client::Cluster;
 use indicatif::ProgressBar;
+use keys::rotation::{Operator, Progress, RETIRED_KEPT_DAYS, Resealed, Rotation, Start};
+use keys::{KeyId, KeyRing};
 use os::Host;
 use os::rng::OsRng;
 use proto::Timestamp;
 use proto::wire::change_request::Change;
 use proto::wire::{RetireSealingKeys, TenantKeys};
-use s3::rotation::{Operator, Progress, RETIRED_KEPT_DAYS, Resealed, Rotation, Start};
-use s3::{KeyId, KeyRing};
 use serde_json::json;
 
 use super::file::KeyFile;

@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::bail;
+use keys::rotation::{KeyRemoval, RETIRED_KEPT_MS, Sealed};
+use keys::{KeyId, KeyRing, RingKey};
 use os::rng::OsRng;
-use s3::ring::RingKey;
-use s3::rotation::{KeyRemoval, RETIRED_KEPT_MS, Sealed};
-use s3::{KeyId, KeyRing};
 use serde_json::json;
 
 use super::file::KeyFile;
@@ -117,7 +116,7 @@ async fn status(session: &Session) -> anyhow::Result<ExitCode> {
     let (file, cluster) = (KeyFile::configured(session)?, session.connect().await?);
     let spinner = progress::spinner("waiting for the reports of the gateways");
     let (lagging, sealed) =
-        (s3::rotation::lagging(&cluster, &file.ring).await?, Sealed::read(&cluster).await?);
+        (keys::rotation::lagging(&cluster, &file.ring).await?, Sealed::read(&cluster).await?);
     spinner.finish_and_clear();
     let (mut keys, mut rows) = (Vec::new(), Vec::new());
     for key in file.ring.keys() {

@@ -5,11 +5,11 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use client::Cluster;
+use keys::{KeyId, KeyRing, Keychain};
 use os::Host;
 use os::rng::OsRng;
 use proto::wire::{KeyOrigin, TenantKey};
 use proto::{TenantName, printable};
-use s3::{KeyId, KeyRing, Keychain};
 use serde_json::json;
 
 use super::copies::{self, Copies};

@@ -224,7 +224,7 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
     };
     let key = access_keys::seal(&cluster, &ring, key, &secret).await?;
     anyhow::ensure!(
-        !session.is_operator() || !::s3::rotation::is_foreign(&cluster, &ring).await?,
+        !session.is_operator() || !keys::rotation::is_foreign(&cluster, &ring).await?,
         "no running gateway has a sealing key of {}, so none would accept the access key: use the gateways' file",
         config.sealing_key.display()
     );

@@ -2,10 +2,10 @@
 
 use ::vault::{Restore, RestoreCounts};
 use anyhow::{Context, ensure};
+use keys::KeyId;
 use os::Host;
 use proto::TenantName;
 use proto::wire::TenantKey;
-use s3::KeyId;
 use serde_json::{Value, json};
 
 use crate::Session;

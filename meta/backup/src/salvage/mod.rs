@@ -26,8 +26,8 @@ use std::ops::RangeInclusive;
 use client::{Bucket, Cluster, Precondition};
 use env::Env;
 use futures_util::{StreamExt, stream};
+use keys::{KeyError, KeyRing, Keychain};
 use proto::{CommandId, DiskId, ErrorCode, ExtentId, ObjectKey, Timestamp, wire};
-use s3::{KeyError, KeyRing, Keychain};
 
 use crate::{Error, invalid};
 use decide::{Candidate, Latest, StoredParts, decide};
@@ -309,7 +309,7 @@ impl<E: Env> Salvage<E> {
     /// Checks that the cluster has the version's tenant key. Opens that key if the version has a list of parts.
     async fn keys_for(&self, name: &ObjectName, version: &plan::Version) -> Result<Option<Keychain>, String> {
         let encryption = version.parts.first().and_then(plan::Part::parsed_encryption);
-        let Some(encryption) = encryption.filter(s3::cipher::is_authenticated) else { return Ok(None) };
+        let Some(encryption) = encryption.filter(keys::cipher::is_authenticated) else { return Ok(None) };
         let row = self
             .cluster
             .tenant_keys(&name.tenant)

@@ -9,11 +9,11 @@ use std::future::ready;
 use bytes::Bytes;
 use client::{Bucket, Precondition, PutError, PutOptions, Source, SourceError};
 use env::Env;
+use keys::Keychain;
 use proto::prost::Message;
 use proto::text::with_causes;
 use proto::wire::{Encryption, S3Facts};
 use proto::{CommandId, ErrorCode, InvalidInput, ObjectKey, Version, wire};
-use s3::Keychain;
 
 use super::decide::{Candidate, StoredParts};
 use super::plan::Part;

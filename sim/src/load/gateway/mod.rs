@@ -18,10 +18,11 @@ use std::time::Duration;
 
 use client::{Cluster as Client, Options};
 use env::{Clock, Env, Spawn};
+use keys::KeyError;
 use proto::{Level, wire};
 use s3::get::GetRequest;
 use s3::list::ListRequest;
-use s3::{Gateway, KeyError, Limits, RequestContext, Settings};
+use s3::{Gateway, Limits, RequestContext, Settings};
 use simhost::{Host, SimEnv, Stream, TaskHandle};
 
 use crate::history::verify;

@@ -5,11 +5,11 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
+use keys::rotation::{Operator, Progress, Rotation, RotationError, Start};
+use keys::{KeyError, KeyId, KeyRing};
 use proto::Timestamp;
 use proto::wire::change_request::Change;
 use proto::wire::{RetireSealingKeys, TenantKeys};
-use s3::rotation::{Operator, Progress, Rotation, RotationError, Start};
-use s3::{KeyError, KeyId, KeyRing};
 use simhost::{SimEnv, Stream, World};
 
 use super::NAME;

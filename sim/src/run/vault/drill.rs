@@ -1,8 +1,8 @@
 //! Operators make a drill with the sealing keys of the first day. Whatever the source rotates later, these keys have to open the
 //! drilled tenant keys after a take-over.
 
+use keys::{KeyRing, Keychain};
 use proto::wire;
-use s3::{KeyRing, Keychain};
 
 use super::{MAIN, SECOND_SITE, Sites};
 use crate::model::{Checked, ensure, message};

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{GetOptions, PutOptions, Source, SourceError};
+use keys::cipher::is_authenticated;
+use keys::{KeyError, KeyRing, rotation};
 use proto::wire::{Resealed, SetBucket};
-use s3::cipher::is_authenticated;
 use s3::get::GetRequest;
 use s3::put::Condition;
-use s3::{Code, KeyError, KeyRing, TENANT_KEY_TTL, rotation};
+use s3::{Code, TENANT_KEY_TTL};
 use sim::world::cluster::BUCKET;
 use sim::world::plan::Plan;
 use simhost::{Stream, World};

@@ -6,9 +6,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::{join3, select};
-use s3::cipher::is_authenticated;
-use s3::rotation::ErasureStage;
-use s3::{Code, Gateway, KeyRing, TENANT_KEY_TTL};
+use keys::KeyRing;
+use keys::cipher::is_authenticated;
+use keys::rotation::ErasureStage;
+use s3::{Code, Gateway, TENANT_KEY_TTL};
 use sim::faults;
 use sim::load::gateway::rotation::{self, interrupted};
 use sim::world::fault_class::FaultClass;

@@ -3,10 +3,10 @@
 use anyhow::{Context, anyhow, ensure};
 use backup::salvage::plan::Part;
 use bytes::Bytes;
+use keys::cipher::{Cipher, StreamDecryptor, is_authenticated};
+use keys::{KeyError, Keychain};
 use proto::prost::Message;
 use proto::wire::{Encryption, PartSizes, S3Facts};
-use s3::cipher::{Cipher, StreamDecryptor, is_authenticated};
-use s3::{KeyError, Keychain};
 
 use crate::keys::copies::Copies;
 

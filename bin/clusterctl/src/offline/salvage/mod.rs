@@ -19,8 +19,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use backup::salvage::plan::{Filter, plan};
+use keys::Keychain;
 use proto::BucketName;
-use s3::Keychain;
 
 use super::disks::{OfflineDisk, complain, open_all};
 use crate::Session;

@@ -10,8 +10,8 @@ use backup::salvage::read;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use indicatif::ProgressBar;
+use keys::Keychain;
 use proto::ShardName;
-use s3::Keychain;
 
 use super::decrypt::Decryption;
 use super::paths::place;

@@ -352,7 +352,7 @@ impl Version {
     /// The plain size of one of its streams.
     pub(super) fn plain_size(&self, stored: u64) -> u64 {
         let encryption = self.parts.first().and_then(Part::parsed_encryption);
-        s3::cipher::plain_size(stored, &S3Facts { encryption, ..Default::default() })
+        keys::cipher::plain_size(stored, &S3Facts { encryption, ..Default::default() })
     }
 
     /// Compares the length with the one that the client has announced.

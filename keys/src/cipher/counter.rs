@@ -3,7 +3,7 @@
 use aws_lc_rs::cipher::{AES_256, EncryptingKey, EncryptionContext, UnboundCipherKey};
 
 use super::length;
-use crate::seal::{SecretKey, infallible};
+use crate::secret_key::{SecretKey, infallible};
 
 const BLOCK_BYTES: usize = 16;
 

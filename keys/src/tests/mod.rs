@@ -15,7 +15,7 @@ use proto::text::hex;
 use proto::wire::{AccessKey, Grant, PartSizes, S3Facts, TenantKey};
 
 use crate::cipher::{Cipher, CustomerKey, Encryptor};
-use crate::seal::SecretKey;
+use crate::secret_key::SecretKey;
 use crate::{KeyRing, Keychain};
 
 const TENANT: &str = "dijon";

@@ -10,7 +10,7 @@
 
 mod erasure;
 mod removal;
-mod sealed;
+mod sealed_values;
 mod sequence;
 
 use std::collections::BTreeSet;
@@ -21,15 +21,14 @@ use env::{Clock, Env};
 use proto::limits::{KEY_REPORT_LIFE_MS, REWRAPS_MAX};
 use proto::wire::{self, AccessKey, GatewayKeys, ListTenantKeysReply, RetireSealingKeys, TenantKey};
 
-use crate::key_error::KeyError;
-use crate::keychain::ensure_tenant_key;
-use crate::ring::{KeyRing, from_level_3};
-use crate::seal::KeyId;
-use crate::sealer::Sealer;
+use crate::error::KeyError;
+use crate::sealing_keys::{KeyRing, Sealer, from_level_3};
+use crate::secret_key::KeyId;
+use crate::tenant_keys::ensure_tenant_key;
 
 pub use erasure::{ErasureStage, wrapping_keys};
 pub use removal::{KeyRemoval, RETIRED_KEPT_DAYS, RETIRED_KEPT_MS};
-pub use sealed::Sealed;
+pub use sealed_values::Sealed;
 pub use sequence::{Operator, Progress, Rotation, RotationError, Start};
 
 /// A gateway that reports no keys calls the leader only now and then. It counts as running for this time after a call.

@@ -11,7 +11,7 @@
 use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
 
 use super::NotAuthentic;
-use crate::seal::{SecretKey, infallible};
+use crate::secret_key::{SecretKey, infallible};
 
 pub(super) const FULL_BYTES: usize = 64 << 10;
 pub(super) const TAG_BYTES: usize = 16;

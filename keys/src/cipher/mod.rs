@@ -24,7 +24,7 @@ use client::Source;
 use md5::{Digest, Md5};
 use proto::wire::{Encryption, S3Facts};
 
-use crate::seal::{KeyId, SecretKey};
+use crate::secret_key::{KeyId, SecretKey};
 use counter::CounterKey;
 pub use decrypt::{Decryptor, StreamDecryptor};
 pub use encrypt::Encrypted;

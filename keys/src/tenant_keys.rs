@@ -9,10 +9,9 @@ use proto::wire::{AccessKey, Encryption, GetTenantKeysReply, KeyOrigin, S3Facts,
 use proto::{ErrorCode, TenantName};
 
 use crate::cipher::{Cipher, CustomerKey, PartsKey};
-use crate::key_error::KeyError;
-use crate::ring::{KeyRing, from_level_3};
-use crate::seal::{KeyId, SecretKey};
-use crate::sealer::Sealer;
+use crate::error::KeyError;
+use crate::sealing_keys::{KeyRing, Sealer, from_level_3};
+use crate::secret_key::{KeyId, SecretKey};
 
 /// The purpose of an object's sealed key.
 const OBJECT: &[u8] = b"object";

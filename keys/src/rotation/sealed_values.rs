@@ -7,7 +7,7 @@ use proto::limits::KEY_REPORT_LIFE_MS;
 use proto::wire::{AccessKey, GatewayKeys, Sealing, TenantKey, TenantKeys};
 
 use super::RotationError;
-use crate::ring::RingKey;
+use crate::sealing_keys::RingKey;
 use crate::{KeyId, KeyRing, Keychain};
 
 /// The leader's view of all keys.

@@ -9,9 +9,9 @@ use proto::Timestamp;
 use proto::wire::{RetireSealingKeys, TenantKeys};
 
 use super::{Resealed, Sealed, lagging, reseal, retirement};
-use crate::key_error::KeyError;
-use crate::ring::KeyRing;
-use crate::seal::KeyId;
+use crate::error::KeyError;
+use crate::sealing_keys::KeyRing;
+use crate::secret_key::KeyId;
 
 const POLL: Duration = Duration::from_millis(250);
 

@@ -3,6 +3,8 @@
 //! The cluster chooses the key that seals, but only among the active keys of the file. Only the file retires a key. So a metadata
 //! server cannot make a gateway accept a value from before a rotation.
 
+mod current;
+
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -12,9 +14,10 @@ use proto::text::{from_hex, hex};
 use proto::wire::{AccessKey, TenantKey};
 use proto::{ErrorCode, InvalidInput};
 
-use crate::key_error::KeyError;
-use crate::seal::{KeyId, SecretKey};
-use crate::sealer::{Sealer, tenant_key_context, with_secret_context};
+use crate::error::KeyError;
+use crate::secret_key::{KeyId, SecretKey};
+pub use current::Sealer;
+use current::{tenant_key_context, with_secret_context};
 
 /// The most keys of a file.
 const KEYS_MAX: usize = 1000;

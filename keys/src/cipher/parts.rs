@@ -8,7 +8,7 @@ use proto::wire::{Encryption, S3Facts};
 
 use super::NotAuthentic;
 use super::segments::plain_size;
-use crate::seal::SecretKey;
+use crate::secret_key::SecretKey;
 
 /// The salt and the stored size of a stream.
 #[derive(Clone, Copy, Debug)]

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use env::Rng;
 use proto::wire::{AccessKey, Grant, TenantKey};
 
-use crate::key_error::KeyError;
-use crate::ring::{KeyRing, RingKey};
-use crate::seal::{KeyId, SecretKey};
+use super::{KeyRing, RingKey};
+use crate::error::KeyError;
+use crate::secret_key::{KeyId, SecretKey};
 
 /// The sealing key that a cluster expects of new values. [`KeyRing::sealer`] returns it.
 #[derive(Clone, Debug)]

@@ -1,0 +1,16 @@
+//! The keys of a cluster, and the encryption of objects.
+
+pub mod cipher;
+mod error;
+pub mod rotation;
+mod sealing_keys;
+mod secret_key;
+mod tenant_keys;
+#[cfg(test)]
+mod tests;
+pub mod verify;
+
+pub use error::KeyError;
+pub use sealing_keys::{KeyRing, RingKey, Sealer};
+pub use secret_key::KeyId;
+pub use tenant_keys::{Keychain, ensure_tenant_key};
