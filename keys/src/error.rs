@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::secret_key::KeyId;
+use crate::key_id::KeyId;
 
 const SAME_FILE: &str = "all gateways and operators must use the same sealing key file";
 

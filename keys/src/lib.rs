@@ -2,6 +2,7 @@
 
 pub mod cipher;
 mod error;
+mod key_id;
 pub mod rotation;
 mod sealing_keys;
 mod secret_key;
@@ -11,6 +12,6 @@ mod tests;
 pub mod verify;
 
 pub use error::KeyError;
+pub use key_id::KeyId;
 pub use sealing_keys::{KeyRing, RingKey, Sealer};
-pub use secret_key::KeyId;
 pub use tenant_keys::{Keychain, ensure_tenant_key};

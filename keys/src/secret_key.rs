@@ -1,4 +1,7 @@
-//! Sealed values: gateways and operators have the keys for them, metadata servers do not.
+//! The bytes of a key of any kind, and the format of the values that it seals.
+//!
+//! Gateways and operators have the keys for sealed values, and metadata servers do not. The bytes of a key leave this crate only
+//! in sealed form, or as the text of the sealing key file.
 //!
 //! ```text
 //! format 2:  2 | id of the key (8) | salt (16) | ciphertext | tag (16)
@@ -9,47 +12,20 @@
 //! names the purpose and the owner of the value. It is not stored, so the value opens only for a reader who expects the same one.
 
 use std::fmt;
-use std::str::FromStr;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac;
 use bytes::Bytes;
 use env::Rng;
-use proto::InvalidInput;
-use proto::text::from_hex;
+
+use crate::key_id::KeyId;
 
 const LEGACY_FORMAT: u8 = 1;
 const FORMAT: u8 = 2;
 const SALT_BYTES: usize = 16;
 const HEADER_BYTES: usize = 1 + size_of::<u64>() + SALT_BYTES;
 pub(crate) const KEY_BYTES: usize = 32;
-
-/// The public name of a sealing key or a tenant key. It is a hash of the key, and never 0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct KeyId(pub u64);
-
-impl KeyId {
-    /// The key that has sealed a value; `None` for format 1. The sealed key of an object names a tenant key.
-    pub fn of_sealed(sealed: &[u8]) -> Option<Self> {
-        Some(proto::keys::sealed_by(sealed)).filter(|id| *id != 0).map(Self)
-    }
-}
-
-impl fmt::Display for KeyId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
-
-impl FromStr for KeyId {
-    type Err = InvalidInput;
-
-    fn from_str(text: &str) -> Result<Self, InvalidInput> {
-        let id = from_hex(text).and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes);
-        id.map(Self).ok_or_else(|| InvalidInput::new("the id of a key has 16 hexadecimal digits"))
-    }
-}
 
 /// A symmetric key. It is never printed, and is compared in constant time.
 #[derive(Clone, Eq)]

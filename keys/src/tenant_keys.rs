@@ -10,8 +10,9 @@ use proto::{ErrorCode, TenantName};
 
 use crate::cipher::{Cipher, CustomerKey, PartsKey};
 use crate::error::KeyError;
+use crate::key_id::KeyId;
 use crate::sealing_keys::{KeyRing, Sealer, from_level_3};
-use crate::secret_key::{KeyId, SecretKey};
+use crate::secret_key::SecretKey;
 
 /// The purpose of an object's sealed key.
 const OBJECT: &[u8] = b"object";

@@ -24,7 +24,8 @@ use client::Source;
 use md5::{Digest, Md5};
 use proto::wire::{Encryption, S3Facts};
 
-use crate::secret_key::{KeyId, SecretKey};
+use crate::key_id::KeyId;
+use crate::secret_key::SecretKey;
 use counter::CounterKey;
 pub use decrypt::{Decryptor, StreamDecryptor};
 pub use encrypt::Encrypted;

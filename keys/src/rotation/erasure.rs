@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use proto::wire::{Sealing, TenantKeys};
 
+use crate::key_id::KeyId;
 use crate::sealing_keys::KeyRing;
-use crate::secret_key::KeyId;
 
 /// How far the erasure of the keys in a row has come.
 #[derive(Clone, Debug, PartialEq, Eq)]

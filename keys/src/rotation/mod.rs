@@ -22,8 +22,8 @@ use proto::limits::{KEY_REPORT_LIFE_MS, REWRAPS_MAX};
 use proto::wire::{self, AccessKey, GatewayKeys, ListTenantKeysReply, RetireSealingKeys, TenantKey};
 
 use crate::error::KeyError;
+use crate::key_id::KeyId;
 use crate::sealing_keys::{KeyRing, Sealer, from_level_3};
-use crate::secret_key::KeyId;
 use crate::tenant_keys::ensure_tenant_key;
 
 pub use erasure::{ErasureStage, wrapping_keys};

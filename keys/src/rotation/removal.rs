@@ -9,8 +9,8 @@ use proto::{InvalidInput, Timestamp, wire};
 
 use super::sequence::refused;
 use super::{RotationError, Sealed};
+use crate::key_id::KeyId;
 use crate::sealing_keys::{KeyRing, RingKey};
-use crate::secret_key::KeyId;
 
 /// A retired key is kept as long as a vault keeps its recovery points by default.
 pub const RETIRED_KEPT_DAYS: u64 = 30;

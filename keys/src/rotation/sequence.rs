@@ -10,8 +10,8 @@ use proto::wire::{RetireSealingKeys, TenantKeys};
 
 use super::{Resealed, Sealed, lagging, reseal, retirement};
 use crate::error::KeyError;
+use crate::key_id::KeyId;
 use crate::sealing_keys::KeyRing;
-use crate::secret_key::KeyId;
 
 const POLL: Duration = Duration::from_millis(250);
 

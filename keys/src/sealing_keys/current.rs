@@ -6,7 +6,8 @@ use proto::wire::{AccessKey, Grant, TenantKey};
 
 use super::{KeyRing, RingKey};
 use crate::error::KeyError;
-use crate::secret_key::{KeyId, SecretKey};
+use crate::key_id::KeyId;
+use crate::secret_key::SecretKey;
 
 /// The sealing key that a cluster expects of new values. [`KeyRing::sealer`] returns it.
 #[derive(Clone, Debug)]

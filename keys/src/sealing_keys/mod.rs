@@ -15,7 +15,8 @@ use proto::wire::{AccessKey, TenantKey};
 use proto::{ErrorCode, InvalidInput};
 
 use crate::error::KeyError;
-use crate::secret_key::{KeyId, SecretKey};
+use crate::key_id::KeyId;
+use crate::secret_key::SecretKey;
 pub use current::Sealer;
 use current::{tenant_key_context, with_secret_context};
 
