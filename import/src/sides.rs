@@ -8,7 +8,7 @@ use bytes::Bytes;
 use client::{Bucket, Cluster};
 use env::{Env, Monotonic};
 use keys::cipher::Cipher;
-use keys::{KeyRing, Keychain};
+use keys::{SealingKeyRing, TenantKeychain};
 use proto::Request;
 use proto::prost::Message;
 use proto::text::with_causes;
@@ -50,7 +50,7 @@ pub struct Resources {
     /// Limits and counts the bytes from the source.
     pub link: Arc<Link>,
     /// The sealing keys, or the reason why there are none. Only encrypted copies need them.
-    pub ring: std::result::Result<KeyRing, String>,
+    pub ring: std::result::Result<SealingKeyRing, String>,
     /// Keeps the progress within large versions.
     pub checkpoints: Arc<dyn Checkpoints>,
     /// Tells the operator of an outage, or of tags that are replaced.
@@ -74,7 +74,7 @@ pub struct Import<E: Env, S> {
     pub(crate) outage_noted: env::Lock<Option<Monotonic>>,
     pub(crate) may_read_locks: OnceCell<()>,
     /// Its error matters only for encrypted versions.
-    keys: std::result::Result<Keychain, String>,
+    keys: std::result::Result<TenantKeychain, String>,
     memory: Semaphore,
 }
 
@@ -169,7 +169,7 @@ impl<E: Env, S: SourceStore> Import<E, S> {
             self.bucket.set_object_lock(None, None).await.map_err(Error::fatal)?;
         }
         if let Ok(keys) = &self.keys {
-            let keys = Keychain::for_writing(&self.cluster, keys.ring().clone(), &self.to.tenant).await;
+            let keys = TenantKeychain::for_writing(&self.cluster, keys.ring().clone(), &self.to.tenant).await;
             self.keys = keys.map_err(|error| with_causes(&error));
         }
         self.settings = self.bucket.settings().await.map_err(Error::fatal)?;
@@ -208,7 +208,7 @@ impl<E: Env, S: SourceStore> Import<E, S> {
         self.retry(|| async { Ok(self.cluster.ask(request.clone()).await?) }).await
     }
 
-    pub(crate) fn keys(&self) -> Result<&Keychain> {
+    pub(crate) fn keys(&self) -> Result<&TenantKeychain> {
         self.keys
             .as_ref()
             .map_err(|error| Error::Key(format!("an encrypted copy needs the sealing key: {error}")))
@@ -235,10 +235,11 @@ impl<E: Env, S: SourceStore> Import<E, S> {
 /// No gateway could read the copies under a wrong sealing key, so it has to open one of the tenant's access keys, if there are any.
 async fn keychain<E: Env>(
     cluster: &Cluster<E>,
-    ring: KeyRing,
+    ring: SealingKeyRing,
     tenant: &str,
-) -> std::result::Result<Keychain, String> {
-    let keys = Keychain::for_reading(cluster, ring, tenant).await.map_err(|error| with_causes(&error))?;
+) -> std::result::Result<TenantKeychain, String> {
+    let keys =
+        TenantKeychain::for_reading(cluster, ring, tenant).await.map_err(|error| with_causes(&error))?;
     let mut rows = Rows::new(cluster, &Collection::new(tenant, ""), 0, None);
     let mut failure = None;
     while let Some(row) = rows.next().await.map_err(|error| with_causes(&error))? {

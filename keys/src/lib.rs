@@ -13,5 +13,5 @@ pub mod verify;
 
 pub use error::KeyError;
 pub use key_id::KeyId;
-pub use sealing_keys::{KeyRing, RingKey, Sealer};
-pub use tenant_keys::{Keychain, ensure_tenant_key};
+pub use sealing_keys::{CurrentSealingKey, SealingKey, SealingKeyRing};
+pub use tenant_keys::{TenantKeychain, ensure_tenant_key};

@@ -11,7 +11,7 @@ use proto::{ErrorCode, TenantName};
 use crate::cipher::{Cipher, CustomerKey, PartsKey};
 use crate::error::KeyError;
 use crate::key_id::KeyId;
-use crate::sealing_keys::{KeyRing, Sealer, from_level_3};
+use crate::sealing_keys::{CurrentSealingKey, SealingKeyRing, from_level_3};
 use crate::secret_key::SecretKey;
 
 /// The purpose of an object's sealed key.
@@ -19,11 +19,11 @@ const OBJECT: &[u8] = b"object";
 
 /// A ring, and the tenant keys that it has opened.
 #[derive(Clone, Debug)]
-pub struct Keychain {
-    ring: KeyRing,
+pub struct TenantKeychain {
+    ring: SealingKeyRing,
     tenants: BTreeMap<String, Vec<OpenedKey>>,
     /// Present while the cluster writes format 1.
-    legacy: Option<Sealer>,
+    legacy: Option<CurrentSealingKey>,
 }
 
 #[derive(Clone, Debug)]
@@ -32,9 +32,9 @@ struct OpenedKey {
     key: Result<SecretKey, KeyError>,
 }
 
-impl Keychain {
+impl TenantKeychain {
     /// A keychain without tenant keys.
-    pub fn new(ring: KeyRing) -> Self {
+    pub fn new(ring: SealingKeyRing) -> Self {
         Self { ring, tenants: BTreeMap::new(), legacy: None }
     }
 
@@ -45,7 +45,7 @@ impl Keychain {
     /// When the cluster is unresponsive. A key that cannot be opened is an error only when it is needed.
     pub async fn for_reading<E: Env>(
         cluster: &Cluster<E>,
-        ring: KeyRing,
+        ring: SealingKeyRing,
         tenant: &str,
     ) -> Result<Self, KeyError> {
         Ok(Self::of_reply(ring, from_level_3(cluster.tenant_keys(&name(tenant)?).await)?.as_ref()))
@@ -58,7 +58,7 @@ impl Keychain {
     /// When the cluster is unresponsive or refuses a new key, or the ring lacks the cluster's sealing key.
     pub async fn for_writing<E: Env>(
         cluster: &Cluster<E>,
-        ring: KeyRing,
+        ring: SealingKeyRing,
         tenant: &str,
     ) -> Result<Self, KeyError> {
         if ring.is_legacy() {
@@ -68,11 +68,11 @@ impl Keychain {
         let attempt = || async {
             let reply = from_level_3(cluster.tenant_keys(&name).await)?;
             let has_key = reply.iter().flat_map(|reply| &reply.keys).any(|row| !row.needs_key());
-            let sealer = ring.choose(reply.as_ref().map(current_of));
-            if has_key || sealer.as_ref().is_ok_and(Sealer::is_legacy) {
+            let current_key = ring.choose(reply.as_ref().map(current_of));
+            if has_key || current_key.as_ref().is_ok_and(CurrentSealingKey::is_legacy) {
                 return Ok(reply);
             }
-            let key = sealer?.new_tenant_key(rng, tenant)?;
+            let key = current_key?.new_tenant_key(rng, tenant)?;
             Ok(Some(cluster.add_tenant_key(&name, key, KeyOrigin::FirstUse).await?))
         };
         let reply = match attempt().await {
@@ -84,7 +84,7 @@ impl Keychain {
     }
 
     /// The sealing keys.
-    pub fn ring(&self) -> &KeyRing {
+    pub fn ring(&self) -> &SealingKeyRing {
         &self.ring
     }
 
@@ -261,8 +261,8 @@ impl Keychain {
     }
 
     /// `reply` is `None` below level 3.
-    pub(crate) fn of_reply(ring: KeyRing, reply: Option<&GetTenantKeysReply>) -> Self {
-        let legacy = ring.choose(reply.map(current_of)).ok().filter(Sealer::is_legacy);
+    pub(crate) fn of_reply(ring: SealingKeyRing, reply: Option<&GetTenantKeysReply>) -> Self {
+        let legacy = ring.choose(reply.map(current_of)).ok().filter(CurrentSealingKey::is_legacy);
         let mut keychain = Self { legacy, ..Self::new(ring) };
         reply.iter().flat_map(|reply| &reply.keys).for_each(|row| keychain.add_all(row));
         keychain
@@ -277,10 +277,10 @@ impl Keychain {
 /// When the cluster is unresponsive, or the ring lacks the cluster's sealing key.
 pub async fn ensure_tenant_key<E: Env>(
     cluster: &Cluster<E>,
-    ring: &KeyRing,
+    ring: &SealingKeyRing,
     tenant: &str,
 ) -> Result<(), KeyError> {
-    match Keychain::for_writing(cluster, ring.clone(), tenant).await {
+    match TenantKeychain::for_writing(cluster, ring.clone(), tenant).await {
         Err(KeyError::Cluster(error)) if error.code().is_some() => Ok(()),
         made => made.map(drop),
     }

@@ -10,7 +10,7 @@ use md5::{Digest, Md5};
 use proto::wire::S3Facts;
 
 use crate::cipher::{Cipher, Decryptor, NotAuthentic, part_at, plain_part_sizes};
-use crate::{KeyError, Keychain};
+use crate::{KeyError, TenantKeychain};
 
 /// The result of [`object`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub enum Verdict {
 /// # Errors
 ///
 /// When the keychain does not open it. The owner of an object with SSE-C needs the tenant key as well.
-pub fn cipher_of(keys: &Keychain, tenant: &str, facts: &S3Facts) -> Result<Option<Cipher>, KeyError> {
+pub fn cipher_of(keys: &TenantKeychain, tenant: &str, facts: &S3Facts) -> Result<Option<Cipher>, KeyError> {
     let Some(encryption) = &facts.encryption else { return Ok(None) };
     match keys.open(tenant, encryption) {
         Err(KeyError::NotAuthentic(id))

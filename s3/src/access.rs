@@ -7,7 +7,7 @@ use std::time::Duration;
 use client::{Bucket, Cluster, Tenant};
 use env::fair::Party;
 use env::{Clock, Env, Lock, Monotonic, SharedLock};
-use keys::{KeyId, KeyRing};
+use keys::{KeyId, SealingKeyRing};
 use proto::limits::ACCESS_KEY_BYTES_MAX;
 use proto::text::quoted;
 use proto::wire::{AccessKey, Grant, RateLimit, Right};
@@ -94,7 +94,7 @@ pub struct Caller {
 
 impl<E: Env> Gateway<E> {
     /// A gateway to a cluster. `ring` opens the secrets of access keys, and the keys of tenants.
-    pub fn new(env: E, cluster: Cluster<E>, ring: KeyRing, settings: Settings) -> Self {
+    pub fn new(env: E, cluster: Cluster<E>, ring: SealingKeyRing, settings: Settings) -> Self {
         let (resources, lookups) = (Resources::new(&settings.limits), Semaphore::new(LOOKUPS_MAX));
         let (keys, key_uses, buckets, health) = Default::default();
         Self(Arc::new(GatewayState {

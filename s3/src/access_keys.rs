@@ -2,7 +2,7 @@
 
 use client::Cluster;
 use env::{Env, Rng};
-use keys::{KeyError, KeyRing, ensure_tenant_key};
+use keys::{KeyError, SealingKeyRing, ensure_tenant_key};
 use proto::BucketName;
 use proto::text::hex;
 use proto::wire::{AccessKey, Grant, Right};
@@ -57,10 +57,10 @@ pub fn random(rng: &impl Rng) -> (String, String) {
 /// When the cluster is unresponsive, or the ring lacks the cluster's sealing key.
 pub async fn seal<E: Env>(
     cluster: &Cluster<E>,
-    ring: &KeyRing,
+    ring: &SealingKeyRing,
     key: AccessKey,
     secret: &str,
 ) -> Result<AccessKey, KeyError> {
     ensure_tenant_key(cluster, ring, &key.tenant).await?;
-    Ok(ring.sealer(cluster).await?.seal_secret(cluster.env().rng(), key, secret))
+    Ok(ring.current_key(cluster).await?.seal_secret(cluster.env().rng(), key, secret))
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Clock, Env, Monotonic, Rng};
-use keys::{KeyError, KeyId, KeyRing, Keychain};
+use keys::{KeyError, KeyId, SealingKeyRing, TenantKeychain};
 use proto::TenantName;
 use proto::limits::KEY_REPORT_MS;
 use proto::wire::ReportSealingKeys;
@@ -20,24 +20,24 @@ pub const TENANT_KEY_TTL: Duration = Duration::from_secs(10);
 const TENANTS_MAX: usize = 10_000;
 
 pub(crate) struct KeyCache {
-    ring: KeyRing,
-    tenants: BTreeMap<TenantName, (Monotonic, Arc<Keychain>)>,
+    ring: SealingKeyRing,
+    tenants: BTreeMap<TenantName, (Monotonic, Arc<TenantKeychain>)>,
 }
 
 impl KeyCache {
-    pub(crate) fn new(ring: KeyRing) -> Self {
+    pub(crate) fn new(ring: SealingKeyRing) -> Self {
         Self { ring, tenants: BTreeMap::new() }
     }
 }
 
 impl<E: Env> Gateway<E> {
     /// The sealing keys.
-    pub fn ring(&self) -> KeyRing {
+    pub fn ring(&self) -> SealingKeyRing {
         self.key_cache().read().ring.clone()
     }
 
     /// Replaces the sealing keys while the gateway serves. If they differ, it forgets all that the old ones have opened.
-    pub fn set_ring(&self, ring: KeyRing) {
+    pub fn set_ring(&self, ring: SealingKeyRing) {
         if self.ring() != ring {
             *self.key_cache().write() = KeyCache::new(ring);
             self.forget_access_keys();
@@ -46,16 +46,22 @@ impl<E: Env> Gateway<E> {
     }
 
     /// The keys for a tenant's new values. The tenant gets its first key if it has none.
-    pub(crate) async fn keys_for_writing(&self, tenant: &TenantName) -> Result<Arc<Keychain>, KeyError> {
+    pub(crate) async fn keys_for_writing(
+        &self,
+        tenant: &TenantName,
+    ) -> Result<Arc<TenantKeychain>, KeyError> {
         if let Some(keys) = self.cached_keys(tenant).filter(|keys| keys.can_write(tenant.as_str())) {
             return Ok(keys);
         }
-        self.cache_keys(tenant, Box::pin(Keychain::for_writing(self.cluster(), self.ring(), tenant.as_str())))
-            .await
+        self.cache_keys(
+            tenant,
+            Box::pin(TenantKeychain::for_writing(self.cluster(), self.ring(), tenant.as_str())),
+        )
+        .await
     }
 
     /// The keys for a client's new object. A server that pretends to be below level 3 cannot get format 1 from a client of format 2.
-    pub(crate) async fn keys_for_object(&self, caller: &Caller) -> Result<Arc<Keychain>, KeyError> {
+    pub(crate) async fn keys_for_object(&self, caller: &Caller) -> Result<Arc<TenantKeychain>, KeyError> {
         // The first answer may be a cached one from before the first rotation.
         for _ in 0..2 {
             let keys = self.keys_for_writing(&caller.tenant).await?;
@@ -72,13 +78,18 @@ impl<E: Env> Gateway<E> {
         &self,
         tenant: &TenantName,
         sealed: &[u8],
-    ) -> Result<Arc<Keychain>, KeyError> {
-        let Some(id) = KeyId::of_sealed(sealed) else { return Ok(Arc::new(Keychain::new(self.ring()))) };
+    ) -> Result<Arc<TenantKeychain>, KeyError> {
+        let Some(id) = KeyId::of_sealed(sealed) else {
+            return Ok(Arc::new(TenantKeychain::new(self.ring())));
+        };
         if let Some(keys) = self.cached_keys(tenant).filter(|keys| keys.has_open_key(tenant.as_str(), id)) {
             return Ok(keys);
         }
-        self.cache_keys(tenant, Box::pin(Keychain::for_reading(self.cluster(), self.ring(), tenant.as_str())))
-            .await
+        self.cache_keys(
+            tenant,
+            Box::pin(TenantKeychain::for_reading(self.cluster(), self.ring(), tenant.as_str())),
+        )
+        .await
     }
 
     /// Tells the leader which sealing keys are active here, and drops tenant keys that are old or may have changed.
@@ -115,7 +126,7 @@ impl<E: Env> Gateway<E> {
         }
     }
 
-    fn cached_keys(&self, tenant: &TenantName) -> Option<Arc<Keychain>> {
+    fn cached_keys(&self, tenant: &TenantName) -> Option<Arc<TenantKeychain>> {
         let (since, keys) = self.key_cache().read().tenants.get(tenant)?.clone();
         (self.env().clock().now().since(since) < TENANT_KEY_TTL).then_some(keys)
     }
@@ -123,8 +134,8 @@ impl<E: Env> Gateway<E> {
     async fn cache_keys(
         &self,
         tenant: &TenantName,
-        fetch: impl Future<Output = Result<Keychain, KeyError>>,
-    ) -> Result<Arc<Keychain>, KeyError> {
+        fetch: impl Future<Output = Result<TenantKeychain, KeyError>>,
+    ) -> Result<Arc<TenantKeychain>, KeyError> {
         let since = self.env().clock().now();
         let keys = Arc::new(fetch.await?);
         let mut cache = self.key_cache().write();

@@ -7,7 +7,7 @@ use env::{Env, Rng};
 use futures_util::stream::try_unfold;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use keys::verify::{Verdict, cipher_of, sample_bytes};
-use keys::{KeyError, KeyId, KeyRing, Keychain};
+use keys::{KeyError, KeyId, SealingKeyRing, TenantKeychain};
 use proto::prost::Message;
 use proto::text::quoted;
 use proto::wire::{self, Collection, CopyRow, Point, RowName, Summary};
@@ -31,7 +31,7 @@ pub struct Check<E: Env> {
     /// About this many versions of each bucket are read; `None` for all.
     pub sample: Option<u64>,
     /// With this ring, all tenant keys, access keys and keys of objects are opened, and encrypted versions are compared with their ETags.
-    pub sealing: Option<KeyRing>,
+    pub sealing: Option<SealingKeyRing>,
     /// Limits the reads.
     pub link: Arc<Link>,
 }
@@ -179,10 +179,12 @@ impl<E: Env> Check<E> {
         Ok(())
     }
 
-    async fn keys_for(&self, of: &Collection) -> Result<Option<Keychain>, client::Error> {
+    async fn keys_for(&self, of: &Collection) -> Result<Option<TenantKeychain>, client::Error> {
         let Some(ring) = self.sealing.as_ref().filter(|_| of.is_bucket()) else { return Ok(None) };
-        let (row, mut chain) =
-            (crate::keys::of_tenant(&self.vault, &of.tenant).await?, Keychain::new(ring.with_retired()));
+        let (row, mut chain) = (
+            crate::keys::of_tenant(&self.vault, &of.tenant).await?,
+            TenantKeychain::new(ring.with_retired()),
+        );
         // A key that stays closed keeps its last error, and an erasure is no fault.
         row.keys.iter().chain(&row.erased).for_each(|key| drop(chain.add(&of.tenant, key)));
         Ok(Some(chain))
@@ -190,14 +192,17 @@ impl<E: Env> Check<E> {
 
     /// Opens the keys in a record of a tenant. A take-over gets exactly these wraps, so those of other points do not count.
     fn record(&self, of: &Collection, row: &CopyRow) -> Seen {
-        let Some(ring) =
-            self.sealing.as_ref().filter(|_| !of.is_audit() && !of.is_bucket()).map(KeyRing::with_retired)
+        let Some(ring) = self
+            .sealing
+            .as_ref()
+            .filter(|_| !of.is_audit() && !of.is_bucket())
+            .map(SealingKeyRing::with_retired)
         else {
             return Seen::Row;
         };
         if let Some(record) = row.tenant_record() {
             let keys = record.keys.unwrap_or_default().keys;
-            let mut chain = Keychain::new(ring);
+            let mut chain = TenantKeychain::new(ring);
             let unopened = |key: &wire::TenantKey| {
                 Some(Seen::Unopened(
                     format!("tenant key {}", KeyId(key.id)),
@@ -216,7 +221,7 @@ impl<E: Env> Check<E> {
         &self,
         of: &Collection,
         row: &CopyRow,
-        keys: Option<&Keychain>,
+        keys: Option<&TenantKeychain>,
         reads: bool,
     ) -> Result<Seen, Error> {
         let object = row.object();

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
-use keys::KeyRing;
+use keys::SealingKeyRing;
 use os::Host;
 use proto::text::with_causes;
 use s3::Gateway;
@@ -13,10 +13,10 @@ use tracing::{error, info};
 
 const READ_EVERY: Duration = Duration::from_millis(500);
 
-pub(crate) fn read(file: &Path) -> anyhow::Result<KeyRing> {
+pub(crate) fn read(file: &Path) -> anyhow::Result<SealingKeyRing> {
     let made = "`clusterctl s3 sealing-key create FILE` creates the key, once for each cluster";
     let text = os::text::read(file).with_context(|| format!("{}: cannot be read; {made}", file.display()))?;
-    KeyRing::parse(&text).with_context(|| file.display().to_string())
+    SealingKeyRing::parse(&text).with_context(|| file.display().to_string())
 }
 
 /// Gives the gateway each new content of the file. A content counts once it is read twice, because the file may be half copied.

@@ -63,7 +63,7 @@ pub fn is_authenticated(encryption: &Encryption) -> bool {
     KeyId::of_sealed(&encryption.sealed_key).is_some()
 }
 
-/// Encrypts and decrypts the bytes of one object. [`Keychain::open`](crate::Keychain::open) returns it.
+/// Encrypts and decrypts the bytes of one object. [`TenantKeychain::open`](crate::TenantKeychain::open) returns it.
 #[derive(Clone, Debug)]
 pub struct Cipher {
     key: SecretKey,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use proto::wire::{Sealing, TenantKeys};
 
 use crate::key_id::KeyId;
-use crate::sealing_keys::KeyRing;
+use crate::sealing_keys::SealingKeyRing;
 
 /// How far the erasure of the keys in a row has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,8 +20,8 @@ pub enum ErasureStage {
 }
 
 impl ErasureStage {
-    /// `ring` has to be [the cluster's](super::Sealed::check_is_known), since a foreign file would look like a final erasure.
-    pub fn of(row: &TenantKeys, sealing: &Sealing, ring: &KeyRing) -> Self {
+    /// `ring` has to be [the cluster's](super::SealedValues::check_is_known), since a foreign file would look like a final erasure.
+    pub fn of(row: &TenantKeys, sealing: &Sealing, ring: &SealingKeyRing) -> Self {
         let ids = wrapping_keys(row);
         if ids.iter().any(|id| *id == sealing.current || ring.has_active(*id)) {
             return Self::NeedsRotation;

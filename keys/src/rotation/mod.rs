@@ -1,9 +1,9 @@
 //! The rotation of the sealing key, while gateways serve. No object changes.
 //!
-//! 1. [`KeyRing::add`] adds a key to the file, and operators copy the file to the gateways.
+//! 1. [`SealingKeyRing::add`] adds a key to the file, and operators copy the file to the gateways.
 //! 2. [`reseal`] makes it the cluster's key, and seals all tenant keys and secrets with it.
 //! 3. The change of [`retirement`] drops the older wraps from the metadata.
-//! 4. [`KeyRing::retire_others`] changes the file again, so that gateways refuse older values.
+//! 4. [`SealingKeyRing::retire_others`] changes the file again, so that gateways refuse older values.
 //!
 //! The file and the cluster hold all progress. Each function may be cancelled at any time, and called again.
 //! [`Rotation`] has the order of the steps, and their guards.
@@ -23,12 +23,12 @@ use proto::wire::{self, AccessKey, GatewayKeys, ListTenantKeysReply, RetireSeali
 
 use crate::error::KeyError;
 use crate::key_id::KeyId;
-use crate::sealing_keys::{KeyRing, Sealer, from_level_3};
+use crate::sealing_keys::{CurrentSealingKey, SealingKeyRing, from_level_3};
 use crate::tenant_keys::ensure_tenant_key;
 
 pub use erasure::{ErasureStage, wrapping_keys};
 pub use removal::{KeyRemoval, RETIRED_KEPT_DAYS, RETIRED_KEPT_MS};
-pub use sealed_values::Sealed;
+pub use sealed_values::SealedValues;
 pub use sequence::{Operator, Progress, Rotation, RotationError, Start};
 
 /// A gateway that reports no keys calls the leader only now and then. It counts as running for this time after a call.
@@ -52,7 +52,7 @@ pub struct Resealed {
 /// # Errors
 ///
 /// When the cluster is unresponsive, or below level 3.
-pub async fn lagging<E: Env>(cluster: &Cluster<E>, ring: &KeyRing) -> Result<Vec<String>, KeyError> {
+pub async fn lagging<E: Env>(cluster: &Cluster<E>, ring: &SealingKeyRing) -> Result<Vec<String>, KeyError> {
     let lags = |ids: &[u64]| {
         ring.newest().is_some_and(|newest| !ids.contains(&newest.0))
             || ring.keys().iter().any(|key| key.is_retired && ids.contains(&key.id.0))
@@ -65,7 +65,7 @@ pub async fn lagging<E: Env>(cluster: &Cluster<E>, ring: &KeyRing) -> Result<Vec
 /// # Errors
 ///
 /// When the cluster is unresponsive.
-pub async fn is_foreign<E: Env>(cluster: &Cluster<E>, ring: &KeyRing) -> Result<bool, KeyError> {
+pub async fn is_foreign<E: Env>(cluster: &Cluster<E>, ring: &SealingKeyRing) -> Result<bool, KeyError> {
     let gateways = from_level_3(cluster.admin().list_tenant_keys().await)?.unwrap_or_default().gateways;
     let may_fit = |ids: &[u64]| ids.is_empty() || ring.active().any(|key| ids.contains(&key.id.0));
     Ok(!running(&gateways, |_| true).is_empty() && running(&gateways, may_fit).is_empty())
@@ -80,16 +80,16 @@ pub async fn is_foreign<E: Env>(cluster: &Cluster<E>, ring: &KeyRing) -> Result<
 /// unresponsive.
 pub async fn reseal<E: Env>(
     cluster: &Cluster<E>,
-    ring: &KeyRing,
+    ring: &SealingKeyRing,
     mut progress: impl FnMut(&Resealed) + Send,
 ) -> Result<Resealed, KeyError> {
-    let (sealer, admin) = (switch(cluster, ring).await?, cluster.admin());
+    let (current_key, admin) = (switch(cluster, ring).await?, cluster.admin());
     let (mut done, mut keyless) = (Resealed::default(), BTreeSet::new());
     for passes in 0..=PASSES_MAX {
         let (tenants, access_keys) =
             (admin.list_tenant_keys().await?.tenants, admin.sealed_access_keys().await?);
         keyless = access_keys.iter().map(|key| key.tenant.clone()).collect();
-        let mut pass = Pass { env: cluster.env(), ring, sealer: &sealer, unopened: Vec::new() };
+        let mut pass = Pass { env: cluster.env(), ring, current_key: &current_key, unopened: Vec::new() };
         let mut wraps = Vec::new();
         for row in tenants.iter().filter(|row| !row.keys.is_empty()) {
             keyless.remove(&row.tenant);
@@ -125,7 +125,10 @@ pub async fn reseal<E: Env>(
 /// # Errors
 ///
 /// When the ring lacks the cluster's sealing key, a wrap by that key is not authentic, or the cluster is unresponsive.
-pub async fn retirement<E: Env>(cluster: &Cluster<E>, ring: &KeyRing) -> Result<RetireSealingKeys, KeyError> {
+pub async fn retirement<E: Env>(
+    cluster: &Cluster<E>,
+    ring: &SealingKeyRing,
+) -> Result<RetireSealingKeys, KeyError> {
     let listed = cluster.admin().list_tenant_keys().await?;
     let current = listed.sealing.map_or(0, |sealing| sealing.current);
     ring.choose(Some(current))?;
@@ -138,7 +141,7 @@ pub async fn retirement<E: Env>(cluster: &Cluster<E>, ring: &KeyRing) -> Result<
 }
 
 /// Makes the newest key current, once all running gateways have it.
-async fn switch<E: Env>(cluster: &Cluster<E>, ring: &KeyRing) -> Result<Sealer, KeyError> {
+async fn switch<E: Env>(cluster: &Cluster<E>, ring: &SealingKeyRing) -> Result<CurrentSealingKey, KeyError> {
     let newest = ring.newest().ok_or(KeyError::NoTenantKeys)?.0;
     let listed = with_all_reports(cluster).await?;
     let current = listed.sealing.map_or(0, |sealing| sealing.current);
@@ -183,16 +186,16 @@ fn running(gateways: &[GatewayKeys], condition: impl Fn(&[u64]) -> bool) -> Vec<
 /// One pass over all sealed values. Its methods return `None` for a value that needs no new seal, or cannot get one.
 struct Pass<'a, E> {
     env: &'a E,
-    ring: &'a KeyRing,
-    sealer: &'a Sealer,
+    ring: &'a SealingKeyRing,
+    current_key: &'a CurrentSealingKey,
     unopened: Vec<String>,
 }
 
 impl<E: Env> Pass<'_, E> {
     fn tenant_key(&mut self, tenant: &str, key: &TenantKey) -> Option<wire::Resealed> {
-        let resealed = match key.wrap_by(self.sealer.id().0) {
+        let resealed = match key.wrap_by(self.current_key.id().0) {
             Some(wrap) => self.ring.open_wrap(tenant, key.id, wrap).map(|_| None),
-            None => self.sealer.reseal_tenant_key(self.env.rng(), self.ring, tenant, key).map(Some),
+            None => self.current_key.reseal_tenant_key(self.env.rng(), self.ring, tenant, key).map(Some),
         };
         let note = |error| self.unopened.push(format!("key {} of tenant {tenant}: {error}", KeyId(key.id)));
         let new = resealed.map_err(note).ok()??.wraps.pop()?;
@@ -202,8 +205,8 @@ impl<E: Env> Pass<'_, E> {
     fn secret(&mut self, key: AccessKey) -> Option<wire::Resealed> {
         let note = |error| self.unopened.push(format!("access key {}: {error}", key.id));
         let (secret, old) = (self.ring.open_secret(&key).map_err(note).ok()?, key.sealed_secret.clone());
-        (KeyId::of_sealed(&old) != Some(self.sealer.id())).then(|| {
-            let key = self.sealer.seal_secret(self.env.rng(), key, &secret);
+        (KeyId::of_sealed(&old) != Some(self.current_key.id())).then(|| {
+            let key = self.current_key.seal_secret(self.env.rng(), key, &secret);
             wire::Resealed { owner: key.id, old, new: key.sealed_secret }
         })
     }

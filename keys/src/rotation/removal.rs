@@ -8,9 +8,9 @@ use proto::limits::DAY_MS;
 use proto::{InvalidInput, Timestamp, wire};
 
 use super::sequence::refused;
-use super::{RotationError, Sealed};
+use super::{RotationError, SealedValues};
 use crate::key_id::KeyId;
-use crate::sealing_keys::{KeyRing, RingKey};
+use crate::sealing_keys::{SealingKey, SealingKeyRing};
 
 /// A retired key is kept as long as a vault keeps its recovery points by default.
 pub const RETIRED_KEPT_DAYS: u64 = 30;
@@ -37,9 +37,9 @@ impl KeyRemoval {
     pub async fn run<E: Env, Error>(
         &self,
         cluster: &Cluster<E>,
-        sealed: &Sealed,
-        ring: &mut KeyRing,
-    ) -> Result<RingKey, Error>
+        sealed: &SealedValues,
+        ring: &mut SealingKeyRing,
+    ) -> Result<SealingKey, Error>
     where
         Error: From<RotationError> + From<InvalidInput> + From<client::Error>,
     {

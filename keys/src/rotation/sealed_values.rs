@@ -7,12 +7,12 @@ use proto::limits::KEY_REPORT_LIFE_MS;
 use proto::wire::{AccessKey, GatewayKeys, Sealing, TenantKey, TenantKeys};
 
 use super::RotationError;
-use crate::sealing_keys::RingKey;
-use crate::{KeyId, KeyRing, Keychain};
+use crate::sealing_keys::SealingKey;
+use crate::{KeyId, SealingKeyRing, TenantKeychain};
 
 /// The leader's view of all keys.
 #[derive(Debug)]
-pub struct Sealed {
+pub struct SealedValues {
     /// The sealing keys of the cluster.
     pub sealing: Sealing,
     /// The keys of all tenants.
@@ -21,7 +21,7 @@ pub struct Sealed {
     gateways: Vec<GatewayKeys>,
 }
 
-impl Sealed {
+impl SealedValues {
     /// Asks the leader.
     ///
     /// # Errors
@@ -48,7 +48,7 @@ impl Sealed {
     /// # Errors
     ///
     /// `Refused`.
-    pub fn check_is_known(&self, ring: &KeyRing, file_name: &str) -> Result<(), RotationError> {
+    pub fn check_is_known(&self, ring: &SealingKeyRing, file_name: &str) -> Result<(), RotationError> {
         match self.sealing.current {
             current if current == 0 || ring.has(current) => Ok(()),
             current => Err(RotationError::Refused(format!(
@@ -59,13 +59,13 @@ impl Sealed {
     }
 
     /// Whether the metadata is from before a rotation that the file has completed.
-    pub fn is_older_than(&self, ring: &KeyRing) -> bool {
+    pub fn is_older_than(&self, ring: &SealingKeyRing) -> bool {
         self.unopened(ring).len() > self.unopened(&ring.with_retired()).len()
             || ring.has(self.sealing.current) && !ring.has_active(self.sealing.current)
     }
 
     /// Whether a step of a rotation is left, in the file, in the cluster or on a gateway.
-    pub fn is_rotating(&self, ring: &KeyRing) -> bool {
+    pub fn is_rotating(&self, ring: &SealingKeyRing) -> bool {
         let is_retired = |id: &u64| ring.has(*id) && !ring.has_active(*id);
         ring.is_rotating()
             || self.has_older_wraps()
@@ -83,7 +83,7 @@ impl Sealed {
     }
 
     /// The numbers of tenant keys and of access keys that a key seals.
-    pub fn uses(&self, key: &RingKey) -> (u64, u64) {
+    pub fn uses(&self, key: &SealingKey) -> (u64, u64) {
         self.sealed_with(if key.is_legacy { 0 } else { key.id.0 })
     }
 
@@ -101,8 +101,8 @@ impl Sealed {
     }
 
     /// The values that the ring does not open, each with the reason.
-    pub fn unopened(&self, ring: &KeyRing) -> Vec<String> {
-        Keychain::new(ring.clone()).open_all(&self.tenants, &self.access_keys)
+    pub fn unopened(&self, ring: &SealingKeyRing) -> Vec<String> {
+        TenantKeychain::new(ring.clone()).open_all(&self.tenants, &self.access_keys)
     }
 
     fn sealed_with(&self, id: u64) -> (u64, u64) {

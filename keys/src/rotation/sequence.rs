@@ -8,10 +8,10 @@ use env::{Clock, Env};
 use proto::Timestamp;
 use proto::wire::{RetireSealingKeys, TenantKeys};
 
-use super::{Resealed, Sealed, lagging, reseal, retirement};
+use super::{Resealed, SealedValues, lagging, reseal, retirement};
 use crate::error::KeyError;
 use crate::key_id::KeyId;
-use crate::sealing_keys::KeyRing;
+use crate::sealing_keys::SealingKeyRing;
 
 const POLL: Duration = Duration::from_millis(250);
 
@@ -38,7 +38,7 @@ pub trait Operator: Send {
     /// The name of the file, for messages.
     fn file_name(&self) -> String;
     /// The keys of the file.
-    fn ring(&self) -> &KeyRing;
+    fn ring(&self) -> &SealingKeyRing;
     /// Whether the file has noted the erasure of this tenant key.
     fn has_erased(&self, tenant_key: u64) -> bool;
     /// Asks the operator.
@@ -151,7 +151,7 @@ impl Rotation {
         cluster: &Cluster<E>,
         operator: &mut O,
     ) -> Result<(KeyId, Resealed), O::Error> {
-        let sealed = Sealed::read(cluster).await?;
+        let sealed = SealedValues::read(cluster).await?;
         self.check_file(operator, &sealed)?;
         check_gateways(operator, &sealed)?;
         self.check_opened(&sealed.unopened(&self.opener(operator)), operator)?;
@@ -173,7 +173,7 @@ impl Rotation {
         self.check_opened(&done.unopened, operator)?;
         operator.report(Progress::Resealed(&done));
 
-        if Sealed::read(cluster).await?.needs_retirement() {
+        if SealedValues::read(cluster).await?.needs_retirement() {
             let change = retirement(cluster, operator.ring()).await?;
             operator.sign(change).await?;
         }
@@ -186,12 +186,12 @@ impl Rotation {
     }
 
     /// The ring with which this run opens values.
-    fn opener(&self, operator: &impl Operator) -> KeyRing {
+    fn opener(&self, operator: &impl Operator) -> SealingKeyRing {
         if self.is_after_restore { operator.ring().with_retired() } else { operator.ring().clone() }
     }
 
     /// Asks the operator, and adds a key to the file unless it has the new key already.
-    fn begin<O: Operator>(&self, operator: &mut O, sealed: &Sealed) -> Result<(), O::Error> {
+    fn begin<O: Operator>(&self, operator: &mut O, sealed: &SealedValues) -> Result<(), O::Error> {
         let ring = operator.ring();
         let (start, needs_key) = match self.abandoned {
             _ if self.is_after_restore => (Start::AfterRestore, false),
@@ -208,7 +208,7 @@ impl Rotation {
     }
 
     /// The file must have the cluster's key, and metadata that is older than the file needs consent.
-    fn check_file(&self, operator: &impl Operator, sealed: &Sealed) -> Result<(), RotationError> {
+    fn check_file(&self, operator: &impl Operator, sealed: &SealedValues) -> Result<(), RotationError> {
         let file = operator.file_name();
         let ring = operator.ring();
         match self.abandoned {
@@ -274,7 +274,7 @@ impl Rotation {
 }
 
 /// A file that lacks a key of a gateway must not replace that gateway's file.
-fn check_gateways(operator: &impl Operator, sealed: &Sealed) -> Result<(), RotationError> {
+fn check_gateways(operator: &impl Operator, sealed: &SealedValues) -> Result<(), RotationError> {
     let file = operator.file_name();
     let ring = operator.ring();
     for gateway in sealed.running_gateways() {

@@ -4,16 +4,16 @@ use bytes::Bytes;
 use env::Rng;
 use proto::wire::{AccessKey, Grant, TenantKey};
 
-use super::{KeyRing, RingKey};
+use super::{SealingKey, SealingKeyRing};
 use crate::error::KeyError;
 use crate::key_id::KeyId;
 use crate::secret_key::SecretKey;
 
-/// The sealing key that a cluster expects of new values. [`KeyRing::sealer`] returns it.
+/// The sealing key that a cluster expects of new values. [`SealingKeyRing::current_key`] returns it.
 #[derive(Clone, Debug)]
-pub struct Sealer(pub(crate) RingKey);
+pub struct CurrentSealingKey(pub(crate) SealingKey);
 
-impl Sealer {
+impl CurrentSealingKey {
     /// The name of the key.
     pub fn id(&self) -> KeyId {
         self.0.id
@@ -56,7 +56,7 @@ impl Sealer {
     pub fn reseal_tenant_key(
         &self,
         rng: &impl Rng,
-        from: &KeyRing,
+        from: &SealingKeyRing,
         tenant: &str,
         key: &TenantKey,
     ) -> Result<TenantKey, KeyError> {

@@ -17,7 +17,7 @@ use proto::{ErrorCode, InvalidInput};
 use crate::error::KeyError;
 use crate::key_id::KeyId;
 use crate::secret_key::SecretKey;
-pub use current::Sealer;
+pub use current::CurrentSealingKey;
 use current::{tenant_key_context, with_secret_context};
 
 /// The most keys of a file.
@@ -27,14 +27,14 @@ const ACTIVE_KEYS_MAX: usize = 16;
 
 /// The sealing keys of a file, in its order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyRing {
-    keys: Arc<Vec<RingKey>>,
+pub struct SealingKeyRing {
+    keys: Arc<Vec<SealingKey>>,
     opens_retired: bool,
 }
 
 /// A sealing key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RingKey {
+pub struct SealingKey {
     /// Its name.
     pub id: KeyId,
     /// The key seals format 1. Its objects need it as long as they exist, so it never wraps a tenant key.
@@ -44,7 +44,7 @@ pub struct RingKey {
     pub(crate) secret: SecretKey,
 }
 
-impl RingKey {
+impl SealingKey {
     fn new(secret: SecretKey, is_legacy: bool) -> Self {
         Self { id: secret.id(), is_legacy, is_retired: false, secret }
     }
@@ -68,10 +68,10 @@ impl RingKey {
     }
 }
 
-impl KeyRing {
+impl SealingKeyRing {
     /// The keys of a new cluster. The legacy key among them seals only below level 3.
     pub fn generate(rng: &impl Rng) -> Self {
-        let keys = [false, true].map(|is_legacy| RingKey::new(SecretKey::random(rng), is_legacy));
+        let keys = [false, true].map(|is_legacy| SealingKey::new(SecretKey::random(rng), is_legacy));
         Self { keys: Arc::new(keys.into()), opens_retired: false }
     }
 
@@ -83,9 +83,10 @@ impl KeyRing {
     pub fn parse(text: &str) -> Result<Self, InvalidInput> {
         let wrong = |problem: &str| InvalidInput::new(format!("not a valid sealing key: {problem}"));
         let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1_usize..);
-        let mut keys: Vec<RingKey> = Vec::new();
+        let mut keys: Vec<SealingKey> = Vec::new();
         for (line, number) in lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#')) {
-            let key = RingKey::parse(line).map_err(|problem| wrong(&format!("{problem} (line {number})")))?;
+            let key =
+                SealingKey::parse(line).map_err(|problem| wrong(&format!("{problem} (line {number})")))?;
             if keys.iter().any(|known| known.id == key.id) {
                 return Err(wrong(&format!("key {} appears twice: remove one of its lines", key.id)));
             }
@@ -101,7 +102,7 @@ impl KeyRing {
     pub fn text(&self) -> String {
         let mut text =
             "# The sealing keys of a Cadole cluster. Keep this file secret, and back it up.\n".to_owned();
-        for RingKey { id, is_legacy, is_retired, secret } in self.keys() {
+        for SealingKey { id, is_legacy, is_retired, secret } in self.keys() {
             let (kind, state) =
                 (if *is_legacy { "legacy" } else { "key" }, if *is_retired { " retired" } else { "" });
             // A string takes every write.
@@ -111,7 +112,7 @@ impl KeyRing {
     }
 
     /// All keys.
-    pub fn keys(&self) -> &[RingKey] {
+    pub fn keys(&self) -> &[SealingKey] {
         &self.keys
     }
 
@@ -131,7 +132,7 @@ impl KeyRing {
     ///
     /// When the file is full.
     pub fn add(&mut self, rng: &impl Rng) -> Result<KeyId, InvalidInput> {
-        let key = RingKey::new(SecretKey::random(rng), false);
+        let key = SealingKey::new(SecretKey::random(rng), false);
         let id = key.id;
         push(Arc::make_mut(&mut self.keys), key).map(|()| id)
     }
@@ -172,7 +173,7 @@ impl KeyRing {
     pub fn merge(&mut self, other: &Self) {
         for key in other.keys() {
             if self.find(key.id).is_err() {
-                Arc::make_mut(&mut self.keys).push(RingKey { is_retired: true, ..key.clone() });
+                Arc::make_mut(&mut self.keys).push(SealingKey { is_retired: true, ..key.clone() });
             }
         }
     }
@@ -188,7 +189,7 @@ impl KeyRing {
     /// # Errors
     ///
     /// When the cluster is unresponsive, or its key is not an active key of the ring.
-    pub async fn sealer<E: Env>(&self, cluster: &Cluster<E>) -> Result<Sealer, KeyError> {
+    pub async fn current_key<E: Env>(&self, cluster: &Cluster<E>) -> Result<CurrentSealingKey, KeyError> {
         let sealing = if self.is_legacy() { None } else { from_level_3(cluster.sealing().await)? };
         self.choose(sealing.map(|sealing| sealing.current))
     }
@@ -208,7 +209,7 @@ impl KeyRing {
         String::from_utf8(secret).map_err(|_| KeyError::NotAuthentic(id))
     }
 
-    /// Opens a value of [`Sealer::seal`].
+    /// Opens a value of [`CurrentSealingKey::seal`].
     ///
     /// # Errors
     ///
@@ -233,12 +234,12 @@ impl KeyRing {
 
     /// Tries each legacy key, also a retired one.
     pub(crate) fn open_legacy(&self, purpose: &[u8], sealed: &[u8]) -> Result<(KeyId, Vec<u8>), KeyError> {
-        let open = |key: &RingKey| Some((key.id, key.secret.open_legacy(purpose, sealed)?));
+        let open = |key: &SealingKey| Some((key.id, key.secret.open_legacy(purpose, sealed)?));
         self.keys.iter().filter(|key| key.is_legacy).find_map(open).ok_or(KeyError::MissingLegacyKey)
     }
 
     /// `current` is the cluster's choice: 0 if it has made none, and `None` below level 3.
-    pub(crate) fn choose(&self, current: Option<u64>) -> Result<Sealer, KeyError> {
+    pub(crate) fn choose(&self, current: Option<u64>) -> Result<CurrentSealingKey, KeyError> {
         let key = match current {
             None => self.active().find(|key| key.is_legacy),
             Some(0) => self.active().next().or(self.keys.first()),
@@ -248,7 +249,7 @@ impl KeyRing {
         };
         match key.ok_or(KeyError::MissingLegacyKey)? {
             key if key.is_retired => Err(KeyError::RetiredSealingKey(key.id)),
-            key => Ok(Sealer(key.clone())),
+            key => Ok(CurrentSealingKey(key.clone())),
         }
     }
 
@@ -258,22 +259,22 @@ impl KeyRing {
     }
 
     /// The keys that are not retired.
-    pub fn active(&self) -> impl Iterator<Item = &RingKey> {
+    pub fn active(&self) -> impl Iterator<Item = &SealingKey> {
         self.keys.iter().filter(|key| !key.is_retired)
     }
 
-    fn find(&self, id: KeyId) -> Result<&RingKey, KeyError> {
+    fn find(&self, id: KeyId) -> Result<&SealingKey, KeyError> {
         self.keys.iter().find(|key| key.id == id).ok_or(KeyError::MissingSealingKey(id))
     }
 
-    fn opener(&self, id: KeyId) -> Result<&RingKey, KeyError> {
+    fn opener(&self, id: KeyId) -> Result<&SealingKey, KeyError> {
         Some(self.find(id)?)
             .filter(|key| self.opens_retired || !key.is_retired)
             .ok_or(KeyError::RetiredSealingKey(id))
     }
 }
 
-fn push(keys: &mut Vec<RingKey>, key: RingKey) -> Result<(), InvalidInput> {
+fn push(keys: &mut Vec<SealingKey>, key: SealingKey) -> Result<(), InvalidInput> {
     if keys.len() >= KEYS_MAX
         || keys.iter().chain([&key]).filter(|key| !key.is_retired).count() > ACTIVE_KEYS_MAX
     {

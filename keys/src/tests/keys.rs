@@ -1,8 +1,8 @@
 use super::*;
 use crate::{KeyError, KeyId};
 
-fn legacy_ring() -> KeyRing {
-    KeyRing::parse(&"01".repeat(32)).unwrap()
+fn legacy_ring() -> SealingKeyRing {
+    SealingKeyRing::parse(&"01".repeat(32)).unwrap()
 }
 
 /// A file survives an editor of Windows. An invalid one is refused without showing a key.
@@ -12,13 +12,16 @@ fn files_are_parsed() {
     let id = ring.add(&Constant(9)).unwrap();
     ring.retire_others(id);
     let text = ring.text();
-    assert_eq!(KeyRing::parse(&format!("\u{feff}{}\r\n", text.replace('\n', " \r\n"))).as_ref(), Ok(&ring));
-    assert_eq!(KeyRing::parse(&format!("\u{feff}{}\r\n", "01".repeat(32))), Ok(legacy_ring()));
+    assert_eq!(
+        SealingKeyRing::parse(&format!("\u{feff}{}\r\n", text.replace('\n', " \r\n"))).as_ref(),
+        Ok(&ring)
+    );
+    assert_eq!(SealingKeyRing::parse(&format!("\u{feff}{}\r\n", "01".repeat(32))), Ok(legacy_ring()));
     let (mistyped, unknown) = (text.replace("0909\n", "0908\n"), text.replace("retired", "old"));
     for bad in
         ["", "# none", "00", &"0g".repeat(32), &text.repeat(2), &text[..text.len() - 3], &mistyped, &unknown]
     {
-        let error = KeyRing::parse(bad).unwrap_err().to_string();
+        let error = SealingKeyRing::parse(bad).unwrap_err().to_string();
         assert!(!error.contains("0101") && !error.contains("0909"), "{error}");
     }
     assert!(!format!("{ring:?}").contains("9, 9"));
@@ -68,7 +71,8 @@ fn a_retired_legacy_key_opens_only_objects() {
         hex(&key.sealed_secret),
         "010303030303030303030303038b0477e89af03bf5236499d75cb2588386c1ffc9160e"
     );
-    let object = Keychain::of_reply(ring.clone(), None).new_object_key(&Constant(3), TENANT, None).unwrap();
+    let object =
+        TenantKeychain::of_reply(ring.clone(), None).new_object_key(&Constant(3), TENANT, None).unwrap();
     let new = ring.add(&Constant(9)).unwrap();
     assert!(ring.is_rotating() && ring.open_secret(&key).is_ok() && ring.remove(old).is_err());
     assert_eq!(ring.choose(Some(old.0)).err(), Some(KeyError::NoTenantKeys));
@@ -81,10 +85,13 @@ fn a_retired_legacy_key_opens_only_objects() {
     let chosen =
         [None, Some(old.0), Some(7), Some(0)].map(|id| Some(ring.with_retired().choose(id).ok()?.id()));
     assert_eq!(chosen, [None, None, None, Some(new)]);
-    assert!(!ring.is_rotating() && Keychain::new(ring.clone()).open(TENANT, &object).is_ok());
+    assert!(!ring.is_rotating() && TenantKeychain::new(ring.clone()).open(TENANT, &object).is_ok());
 
     ring.remove(old).unwrap();
-    assert_eq!(Keychain::new(ring.clone()).open(TENANT, &object).err(), Some(KeyError::MissingLegacyKey));
+    assert_eq!(
+        TenantKeychain::new(ring.clone()).open(TENANT, &object).err(),
+        Some(KeyError::MissingLegacyKey)
+    );
     ring.merge(&legacy_ring());
     assert_eq!(ring.open_secret(&key), Err(KeyError::RetiredSealingKey(old)));
 }
@@ -101,14 +108,14 @@ fn keys_stay_with_their_tenant() {
     assert!(keys.add("beaune", &key).is_err() && keys.open("beaune", &object).is_err());
     assert!(keys.add(TENANT, &TenantKey { id: 7, ..key.clone() }).is_err());
     let wraps = vec!["garbage".into(), key.wraps[0].clone(), "garbage".into()];
-    assert_eq!(Keychain::new(ring()).add(TENANT, &TenantKey { wraps, ..key.clone() }), Ok(()));
+    assert_eq!(TenantKeychain::new(ring()).add(TENANT, &TenantKey { wraps, ..key.clone() }), Ok(()));
 
     let mut rotated = ring();
     let new = rotated.add(&Constant(9)).unwrap();
     let rewrapped =
         rotated.choose(Some(new.0)).unwrap().reseal_tenant_key(&Constant(3), &rotated, TENANT, &key);
     rotated.retire_others(new);
-    let mut keys = Keychain::new(rotated);
+    let mut keys = TenantKeychain::new(rotated);
     assert_eq!(keys.add(TENANT, &key), Err(KeyError::RetiredSealingKey(ring().keys()[0].id)));
     assert!(keys.add(TENANT, &rewrapped.unwrap()).is_ok() && keys.open(TENANT, &object).is_ok());
 }
@@ -117,7 +124,7 @@ fn keys_stay_with_their_tenant() {
 #[test]
 fn objects_need_their_customer_key() {
     let [own, other] = [4, 5].map(|byte| CustomerKey::new(&[byte; 32]).unwrap());
-    for keys in [keychain(), Keychain::of_reply(legacy_ring(), None)] {
+    for keys in [keychain(), TenantKeychain::of_reply(legacy_ring(), None)] {
         let object = keys.new_object_key(&Constant(3), TENANT, Some(&own)).unwrap();
         let opened = [Some(&own), Some(&other), None].map(|key| keys.open_with(TENANT, &object, key).is_ok());
         assert_eq!(opened, [true, false, false]);

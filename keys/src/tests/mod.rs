@@ -16,7 +16,7 @@ use proto::wire::{AccessKey, Grant, PartSizes, S3Facts, TenantKey};
 
 use crate::cipher::{Cipher, CustomerKey, Encryptor};
 use crate::secret_key::SecretKey;
-use crate::{KeyRing, Keychain};
+use crate::{SealingKeyRing, TenantKeychain};
 
 const TENANT: &str = "dijon";
 
@@ -34,21 +34,21 @@ fn md5(bytes: &[u8]) -> Bytes {
     Md5::digest(bytes).to_vec().into()
 }
 
-fn ring() -> KeyRing {
-    KeyRing::parse(&format!("key {} {}", SecretKey([1; 32]).id(), "01".repeat(32))).unwrap()
+fn ring() -> SealingKeyRing {
+    SealingKeyRing::parse(&format!("key {} {}", SecretKey([1; 32]).id(), "01".repeat(32))).unwrap()
 }
 
 fn tenant_key() -> TenantKey {
     ring().choose(Some(0)).unwrap().wrap(&Constant(3), TENANT, &SecretKey([2; 32])).unwrap()
 }
 
-fn keychain() -> Keychain {
-    let mut keys = Keychain::new(ring());
+fn keychain() -> TenantKeychain {
+    let mut keys = TenantKeychain::new(ring());
     keys.add(TENANT, &tenant_key()).unwrap();
     keys
 }
 
-fn access_key(ring: &KeyRing) -> AccessKey {
+fn access_key(ring: &SealingKeyRing) -> AccessKey {
     let grants = vec![Grant { bucket: "backup".into(), prefix: "2026/".into(), rights: vec![1, 2] }];
     let key = AccessKey {
         id: "AKIA".into(),
@@ -79,7 +79,7 @@ struct Object {
 
 impl Object {
     /// An object of these salts and plain parts.
-    fn new(keys: &Keychain, parts: &[(u64, &[u8])]) -> Self {
+    fn new(keys: &TenantKeychain, parts: &[(u64, &[u8])]) -> Self {
         let mut encryption = keys.new_object_key(&Constant(3), TENANT, None).unwrap();
         let (cipher, mut facts, mut stored) =
             (keys.open(TENANT, &encryption).unwrap(), S3Facts::default(), Vec::new());

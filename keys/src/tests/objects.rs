@@ -12,8 +12,8 @@ fn text(bytes: usize) -> Vec<u8> {
     (0..251).cycle().take(bytes).collect()
 }
 
-fn both_formats() -> [Keychain; 2] {
-    [keychain(), Keychain::of_reply(KeyRing::parse(&"01".repeat(32)).unwrap(), None)]
+fn both_formats() -> [TenantKeychain; 2] {
+    [keychain(), TenantKeychain::of_reply(SealingKeyRing::parse(&"01".repeat(32)).unwrap(), None)]
 }
 
 impl Object {

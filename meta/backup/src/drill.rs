@@ -3,7 +3,7 @@
 use client::{Admin, GetError, GetOptions};
 use env::{Env, Snapshots};
 use keys::verify::{Verdict, cipher_of, sample_bytes};
-use keys::{KeyRing, Keychain};
+use keys::{SealingKeyRing, TenantKeychain};
 use meta::raft::Replica;
 use meta::state::apply::restored::{Census, census};
 use meta::state::checks::verify;
@@ -53,9 +53,9 @@ pub async fn run<E: Env, K: Snapshots>(
     admin: &Admin<E>,
     state: &Replica<K>,
     sample: u64,
-    ring: Option<KeyRing>,
+    ring: Option<SealingKeyRing>,
 ) -> Result<Evidence, Error> {
-    let mut keychain = ring.map(Keychain::new);
+    let mut keychain = ring.map(TenantKeychain::new);
     let mut evidence = state.read(|state, kv| {
         let (census, totals) = (census(state, kv, sample)?, state.totals());
         let are_references_verified = totals.extents <= VERIFIED_EXTENTS_MAX;
@@ -106,7 +106,7 @@ async fn read<E: Env>(
     admin: &Admin<E>,
     call: wire::GetObject,
     answer: wire::GetObjectReply,
-    keychain: Option<&Keychain>,
+    keychain: Option<&TenantKeychain>,
 ) -> Result<Option<(u64, bool)>, String> {
     let wire::Object { size, version, named, s3: facts, .. } = answer.object.clone().unwrap_or_default();
     let version = if named { version } else { NULL_VERSION };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use env::KvRead;
-use keys::{KeyError, KeyId, Keychain};
+use keys::{KeyError, KeyId, TenantKeychain};
 use meta::state::MetaState;
 use meta::state::features::keys::census::for_each_encrypted;
 use proto::text::quoted;
@@ -31,7 +31,7 @@ pub struct KeyCounts {
 pub(crate) fn check(
     state: &MetaState,
     kv: &dyn KvRead,
-    mut keychain: Option<&mut Keychain>,
+    mut keychain: Option<&mut TenantKeychain>,
     findings: &mut Vec<String>,
 ) -> Result<KeyCounts, Error> {
     if let Some(keychain) = &mut keychain {

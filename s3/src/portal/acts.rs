@@ -65,8 +65,9 @@ impl<E: Env> Portal<E> {
             ..Default::default()
         };
         check_key(&key, created_ms)?;
-        let sealer = self.gateway.ring().sealer(self.gateway.cluster()).await.map_err(unavailable)?;
-        act.key = Some(sealer.seal_secret(rng, key.clone(), &secret));
+        let current_key =
+            self.gateway.ring().current_key(self.gateway.cluster()).await.map_err(unavailable)?;
+        act.key = Some(current_key.seal_secret(rng, key.clone(), &secret));
         Ok(Some(Answer::NewKey(wire::PortalNewKey { key: Some(key), secret })))
     }
 

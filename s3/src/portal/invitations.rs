@@ -3,7 +3,7 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use client::Cluster;
 use env::{Env, Rng};
-use keys::{KeyError, KeyRing, Keychain};
+use keys::{KeyError, SealingKeyRing, TenantKeychain};
 use proto::TenantName;
 use proto::portal::{DEVELOPMENT_ISSUER, INVITATION_MS};
 use proto::text::hex;
@@ -20,12 +20,12 @@ use super::proofs::{prove_invitation, prove_member};
 pub async fn invite<E: Env>(
     env: &E,
     cluster: &Cluster<E>,
-    ring: &KeyRing,
+    ring: &SealingKeyRing,
     tenant: &TenantName,
     name: &str,
     role: PortalRole,
 ) -> Result<(String, PortalInvitation), KeyError> {
-    let keys = Keychain::for_writing(cluster, ring.clone(), tenant.as_str()).await?;
+    let keys = TenantKeychain::for_writing(cluster, ring.clone(), tenant.as_str()).await?;
     let (code, invitation) = new_invitation(env.rng(), tenant, name, role, cluster.now().as_millis());
     let invitation = prove_invitation(&keys, env.rng(), invitation)?;
     cluster.admin().manage_portal(Some(tenant), Order::Invite(invitation.clone())).await?;
@@ -40,12 +40,12 @@ pub async fn invite<E: Env>(
 pub async fn add_developer<E: Env>(
     env: &E,
     cluster: &Cluster<E>,
-    ring: &KeyRing,
+    ring: &SealingKeyRing,
     tenant: &TenantName,
     name: &str,
     role: PortalRole,
 ) -> Result<String, KeyError> {
-    let keys = Keychain::for_writing(cluster, ring.clone(), tenant.as_str()).await?;
+    let keys = TenantKeychain::for_writing(cluster, ring.clone(), tenant.as_str()).await?;
     let (secret, invitation) = new_invitation(env.rng(), tenant, name, role, 0);
     let member = prove_member(&keys, env.rng(), invitation.accepted_by(Some(developer(&secret))))?;
     cluster.admin().manage_portal(Some(tenant), Order::AddDeveloper(member)).await?;

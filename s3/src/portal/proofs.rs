@@ -4,11 +4,11 @@
 //! of the sealing key leaves it valid, and the erasure of the tenant's key ends it.
 
 use env::Rng;
-use keys::{KeyError, Keychain};
+use keys::{KeyError, TenantKeychain};
 use proto::wire::{PortalInvitation, PortalMember};
 
 pub(super) fn prove_member(
-    keys: &Keychain,
+    keys: &TenantKeychain,
     rng: &impl Rng,
     member: PortalMember,
 ) -> Result<PortalMember, KeyError> {
@@ -16,12 +16,12 @@ pub(super) fn prove_member(
     Ok(PortalMember { proof, ..member })
 }
 
-pub(super) fn check_member(keys: &Keychain, member: &PortalMember) -> Result<(), KeyError> {
+pub(super) fn check_member(keys: &TenantKeychain, member: &PortalMember) -> Result<(), KeyError> {
     keys.open_value(&member.tenant, &of_member(member), &member.proof).map(drop)
 }
 
 pub(super) fn prove_invitation(
-    keys: &Keychain,
+    keys: &TenantKeychain,
     rng: &impl Rng,
     invitation: PortalInvitation,
 ) -> Result<PortalInvitation, KeyError> {
@@ -30,7 +30,7 @@ pub(super) fn prove_invitation(
     Ok(PortalInvitation { proof, ..invitation })
 }
 
-pub(super) fn check_invitation(keys: &Keychain, invitation: &PortalInvitation) -> Result<(), KeyError> {
+pub(super) fn check_invitation(keys: &TenantKeychain, invitation: &PortalInvitation) -> Result<(), KeyError> {
     let end = invitation.expires_ms.to_string();
     keys.open_value(&invitation.tenant, &of_invitation(invitation, &end), &invitation.proof).map(drop)
 }

@@ -80,8 +80,9 @@ impl<E: Env> Portal<E> {
         memberships.iter_mut().for_each(|member| member.proof.clear());
 
         // The ticket is sealed first, so that a failure does not use up the token.
-        let sealer = self.gateway.ring().sealer(cluster).await.map_err(unavailable)?;
-        let ticket = hex(&sealer.seal(self.gateway.env().rng(), TICKET_CONTEXT, &session.encode_to_vec()));
+        let current_key = self.gateway.ring().current_key(cluster).await.map_err(unavailable)?;
+        let ticket =
+            hex(&current_key.seal(self.gateway.env().rng(), TICKET_CONTEXT, &session.encode_to_vec()));
         let tenants = memberships.iter().map(|member| member.tenant.clone()).collect();
         let PortalSession { expires_ms, has_second_factor, .. } = session;
         self.submit(PortalAct { session: Some(session), request, joins, tenants, ..Default::default() })

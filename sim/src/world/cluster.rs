@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use client::{Admin, Cluster as Client};
-use keys::KeyRing;
+use keys::SealingKeyRing;
 use placement::FailureDomain;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
@@ -103,7 +103,7 @@ pub struct Cluster {
     /// The last survey of each disk that the oracle has opened.
     pub(super) surveys: Mutex<Vec<Arc<Surveyed>>>,
     /// The file with the sealing keys. Some runs begin with only a legacy key.
-    pub(crate) sealing: Mutex<KeyRing>,
+    pub(crate) sealing: Mutex<SealingKeyRing>,
     observers: Arc<Mutex<Vec<Observer>>>,
     metas: Mutex<Vec<Arc<MetaHost>>>,
     nodes: Mutex<Vec<Arc<NodeHost>>>,
@@ -154,9 +154,9 @@ impl Cluster {
         let needs_tenant_keys =
             plan.has(FaultClass::Portal) || plan.has(FaultClass::Vault) && plan.has(FaultClass::Rotation);
         let legacy =
-            KeyRing::parse(&"07".repeat(32)).ok().filter(|_| plan.seed % 8 < 4 && !needs_tenant_keys);
+            SealingKeyRing::parse(&"07".repeat(32)).ok().filter(|_| plan.seed % 8 < 4 && !needs_tenant_keys);
         let cluster = Arc::new(Self {
-            sealing: Mutex::new(legacy.unwrap_or_else(|| KeyRing::generate(&simhost::Stream::new(7)))),
+            sealing: Mutex::new(legacy.unwrap_or_else(|| SealingKeyRing::generate(&simhost::Stream::new(7)))),
             world: world.clone(),
             plan,
             prefix,
@@ -449,7 +449,7 @@ impl Cluster {
         let ring = lock(&self.sealing).clone();
         let grants = vec![s3::access_keys::Preset::Full.grant(None, "")];
         let key = wire::AccessKey { id: id.into(), tenant: tenant.into(), grants, ..Default::default() };
-        let key = ring.sealer(operator).await?.seal_secret(env::Env::rng(operator.env()), key, "secret");
+        let key = ring.current_key(operator).await?.seal_secret(env::Env::rng(operator.env()), key, "secret");
         Ok(operator.admin().add_access_key(key).await.map(drop)?)
     }
 

@@ -7,7 +7,7 @@ use client::{Bucket, GetOptions, Precondition, PutOptions};
 use env::kv::Change;
 use env::{Batch, Clock, Env};
 use futures_util::future::join_all;
-use keys::KeyRing;
+use keys::SealingKeyRing;
 use meta::state::db::tables;
 use proto::{ErrorCode, ObjectKey, wire};
 use s3::get::GetRequest;
@@ -83,7 +83,8 @@ fn a_gateway_counts_the_stripes_of_the_real_code() {
         let public = [(BUCKET.parse().unwrap(), TENANT.parse().unwrap())].into();
         let limits = Limits { memory_bytes: MEMORY_BYTES, ..Limits::default() };
         let settings = Settings { profile: PROFILE.parse().unwrap(), public, limits };
-        let gateway = Gateway::new(env.clone(), client.unwrap(), KeyRing::generate(env.rng()), settings);
+        let gateway =
+            Gateway::new(env.clone(), client.unwrap(), SealingKeyRing::generate(env.rng()), settings);
         let context = gateway.context(gateway.anonymous_caller(BUCKET).await.unwrap());
         let calls = calls::Calls::watch(world);
         let download = async |_| {

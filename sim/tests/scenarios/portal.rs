@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use env::Env;
 use futures_util::future::join;
-use keys::KeyRing;
+use keys::SealingKeyRing;
 use proto::wire::manage_portal::Order;
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
@@ -36,7 +36,7 @@ impl Site {
             client::Cluster::connect(env, client::Options::new(cluster.meta_addresses())).await.unwrap()
         };
         let operator = cluster.operator().await.unwrap();
-        let ring = KeyRing::generate(operator.env().rng());
+        let ring = SealingKeyRing::generate(operator.env().rng());
         let settings =
             Settings { profile: PROFILE.parse().unwrap(), public: [].into(), limits: Limits::default() };
         let gateways = [connect("one").await, connect("two").await]

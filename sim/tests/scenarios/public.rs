@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use env::Env;
 use futures_util::future::join;
-use keys::KeyRing;
+use keys::SealingKeyRing;
 use proto::wire::{self, PublicAccess, SetBucket};
 use s3::access_keys::Preset;
 use s3::acl::Acl;
@@ -83,7 +83,7 @@ struct Site {
 impl Site {
     async fn new(cluster: &Cluster) -> Self {
         let operator = cluster.operator().await.unwrap();
-        let ring = KeyRing::generate(operator.env().rng());
+        let ring = SealingKeyRing::generate(operator.env().rng());
         let grants = vec![Preset::Full.grant(None, "")];
         let key = wire::AccessKey { id: "KEY".into(), tenant: TENANT.into(), grants, ..Default::default() };
         operator

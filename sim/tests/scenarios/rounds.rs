@@ -7,7 +7,7 @@ use bytes::Bytes;
 use client::{Precondition, PutOptions};
 use env::{Clock, Env, Rounds};
 use futures_util::future::{join, join_all};
-use keys::KeyRing;
+use keys::SealingKeyRing;
 use meta::raft::inspect;
 use s3::access_keys::Preset;
 use s3::digest::ExpectedBody;
@@ -24,7 +24,7 @@ use crate::{leader_and_followers, scenario, small};
 async fn gateway(cluster: &Cluster) -> (RequestContext<SimEnv>, HostId) {
     let host = cluster.world.add_host("s3", "gateway/s3".parse().unwrap());
     let env = host.boot();
-    let ring = KeyRing::generate(env.rng());
+    let ring = SealingKeyRing::generate(env.rng());
     let client =
         client::Cluster::connect(env.clone(), client::Options::new(cluster.meta_addresses())).await.unwrap();
     let grants = vec![Preset::Full.grant(None, "")];

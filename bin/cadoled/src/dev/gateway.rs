@@ -9,7 +9,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use keys::KeyRing;
+use keys::SealingKeyRing;
 use launcher::{Layout, S3Gateway, ports};
 use os::rng::OsRng;
 use proto::wire::AccessKey;
@@ -116,7 +116,9 @@ async fn make(dir: &Path, layout: &Layout, variables: &Path) -> anyhow::Result<S
     let rng = OsRng::new();
     // An interrupted attempt may have sealed the tenant's key already.
     let earlier = os::text::read(&dir.join(NAME).join("sealing.key")).ok();
-    let ring = earlier.and_then(|text| KeyRing::parse(&text).ok()).unwrap_or_else(|| KeyRing::generate(&rng));
+    let ring = earlier
+        .and_then(|text| SealingKeyRing::parse(&text).ok())
+        .unwrap_or_else(|| SealingKeyRing::generate(&rng));
     let address = configure(dir, layout, &ring.text())?;
     let (id, secret) = access_keys::random(&rng);
     let grants = vec![Preset::Full.grant(None, "")];

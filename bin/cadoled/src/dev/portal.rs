@@ -9,7 +9,7 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use anyhow::Context;
-use keys::KeyRing;
+use keys::SealingKeyRing;
 use launcher::{Daemon, Layout, PORTAL, ports, read_toml, write_toml};
 use proto::wire::PortalRole;
 
@@ -32,7 +32,7 @@ impl Portal {
     /// Configures the portal and the gateway's API for it, unless that is done. New links replace those of the last start.
     pub(super) async fn prepare(dir: &Path, layout: &Layout, access: &Access) -> anyhow::Result<Self> {
         let address = configure(dir, access)?;
-        let ring = KeyRing::parse(&os::text::read(&dir.join(&access.gateway).join("sealing.key"))?)?;
+        let ring = SealingKeyRing::parse(&os::text::read(&dir.join(&access.gateway).join("sealing.key"))?)?;
         let cluster = bootstrap::connect(dir, layout).await?;
         let mut links = "or open the tenant's portal in a browser on this machine:\n".to_owned();
         for (name, role, label) in PEOPLE {

@@ -260,7 +260,7 @@ async fn go_on(
 /// The configured sealing key file, if it belongs to this cluster.
 async fn key_file(session: &Session, cluster: &Cluster<Host>) -> anyhow::Result<KeyFile> {
     let file = KeyFile::configured(session)?;
-    keys::rotation::Sealed::read(cluster).await?.check_is_known(&file.ring, &file.name())?;
+    keys::rotation::SealedValues::read(cluster).await?.check_is_known(&file.ring, &file.name())?;
     Ok(file)
 }
 

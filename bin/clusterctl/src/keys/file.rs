@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use keys::{KeyId, KeyRing};
+use keys::{KeyId, SealingKeyRing};
 use os::file::NewFile;
 use proto::Timestamp;
 use proto::wire::TenantKeys;
@@ -15,7 +15,7 @@ use crate::protect::parse_time;
 /// The content of a sealing key file.
 pub(crate) struct KeyFile {
     pub(crate) path: PathBuf,
-    pub(crate) ring: KeyRing,
+    pub(crate) ring: SealingKeyRing,
     /// The operators' own comments, the times of retirements, and the ids of erased tenant keys.
     comments: Vec<String>,
     /// The text that the file had when it was last read or written.
@@ -25,7 +25,7 @@ pub(crate) struct KeyFile {
 impl KeyFile {
     pub(crate) fn read(path: &Path) -> anyhow::Result<Self> {
         let stored = os::text::read(path).with_context(|| format!("{}: cannot be read", path.display()))?;
-        let ring = KeyRing::parse(&stored).with_context(|| path.display().to_string())?;
+        let ring = SealingKeyRing::parse(&stored).with_context(|| path.display().to_string())?;
         let standard = ring.text();
         let is_comment = |line: &&str| line.starts_with('#') && standard.lines().all(|own| own != *line);
         let comments = stored.lines().map(str::trim).filter(is_comment).map(str::to_owned).collect();
@@ -74,7 +74,7 @@ impl KeyFile {
         if text == self.stored {
             return Ok(());
         }
-        KeyRing::parse(&text)?;
+        SealingKeyRing::parse(&text)?;
         let write = || {
             let path = self.path.canonicalize()?;
             let old = File::open(&path)?;
@@ -109,7 +109,7 @@ pub(crate) struct OptionalRing {
 
 impl OptionalRing {
     /// The ring also opens values with its retired keys.
-    pub(crate) fn read(&self, session: &Session) -> anyhow::Result<Option<KeyRing>> {
+    pub(crate) fn read(&self, session: &Session) -> anyhow::Result<Option<SealingKeyRing>> {
         let file = match (&self.sealing_key, session.s3()) {
             (Some(path), _) => Some(KeyFile::read(path)?),
             (None, Ok(s3)) => KeyFile::read(&s3.sealing_key).inspect_err(crate::output::complain).ok(),

@@ -9,7 +9,7 @@ pub(crate) mod sealing;
 pub(crate) mod tenant;
 
 use anyhow::Context;
-use keys::{KeyId, Keychain};
+use keys::{KeyId, TenantKeychain};
 use proto::wire::change_request::Change;
 
 use crate::Session;
@@ -33,7 +33,7 @@ pub(crate) async fn review(session: &Session, change: &Change) -> anyhow::Result
         }
         Change::UndoErasure(undo) => {
             for key in &undo.keys {
-                Keychain::new(ring()?).add(&undo.tenant, key).context(NEEDS_FILE)?;
+                TenantKeychain::new(ring()?).add(&undo.tenant, key).context(NEEDS_FILE)?;
             }
         }
         Change::EraseTenant(erase) => {

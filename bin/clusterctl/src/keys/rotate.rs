@@ -5,7 +5,7 @@ use std::time::Duration;
 use client::Cluster;
 use indicatif::ProgressBar;
 use keys::rotation::{Operator, Progress, RETIRED_KEPT_DAYS, Resealed, Rotation, Start};
-use keys::{KeyId, KeyRing};
+use keys::{KeyId, SealingKeyRing};
 use os::Host;
 use os::rng::OsRng;
 use proto::Timestamp;
@@ -121,7 +121,7 @@ impl Operator for Terminal<'_> {
         self.file.name()
     }
 
-    fn ring(&self) -> &KeyRing {
+    fn ring(&self) -> &SealingKeyRing {
         &self.file.ring
     }
 

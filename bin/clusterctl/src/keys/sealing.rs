@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::bail;
-use keys::rotation::{KeyRemoval, RETIRED_KEPT_MS, Sealed};
-use keys::{KeyId, KeyRing, RingKey};
+use keys::rotation::{KeyRemoval, RETIRED_KEPT_MS, SealedValues};
+use keys::{KeyId, SealingKey, SealingKeyRing};
 use os::rng::OsRng;
 use serde_json::json;
 
@@ -71,7 +71,7 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
             report_new(session, &file);
         }
         (None, Some(Command::Create { file })) => {
-            crate::secret::write(&file, &KeyRing::generate(&OsRng::new()).text())?;
+            crate::secret::write(&file, &SealingKeyRing::generate(&OsRng::new()).text())?;
             report_new(session, &file);
         }
         (None, Some(Command::Status)) => return status(session).await,
@@ -116,7 +116,7 @@ async fn status(session: &Session) -> anyhow::Result<ExitCode> {
     let (file, cluster) = (KeyFile::configured(session)?, session.connect().await?);
     let spinner = progress::spinner("waiting for the reports of the gateways");
     let (lagging, sealed) =
-        (keys::rotation::lagging(&cluster, &file.ring).await?, Sealed::read(&cluster).await?);
+        (keys::rotation::lagging(&cluster, &file.ring).await?, SealedValues::read(&cluster).await?);
     spinner.finish_and_clear();
     let (mut keys, mut rows) = (Vec::new(), Vec::new());
     for key in file.ring.keys() {
@@ -158,7 +158,7 @@ async fn status(session: &Session) -> anyhow::Result<ExitCode> {
     Ok(if next.is_none() && unopened.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_NOT_WHOLE) })
 }
 
-fn state_of(key: &RingKey, file: &KeyFile, sealed: &Sealed) -> &'static str {
+fn state_of(key: &SealingKey, file: &KeyFile, sealed: &SealedValues) -> &'static str {
     match sealed.sealing.current {
         _ if key.is_retired => "retired",
         0 if file.ring.keys().iter().find(|key| !key.is_retired) == Some(key) => "current",
@@ -167,7 +167,7 @@ fn state_of(key: &RingKey, file: &KeyFile, sealed: &Sealed) -> &'static str {
     }
 }
 
-fn next_step(file: &KeyFile, sealed: &Sealed, lagging: &[String]) -> Option<String> {
+fn next_step(file: &KeyFile, sealed: &SealedValues, lagging: &[String]) -> Option<String> {
     if let Err(error) = sealed.check_is_known(&file.ring, &file.name()) {
         return Some(error.to_string());
     }
@@ -193,7 +193,7 @@ fn next_step(file: &KeyFile, sealed: &Sealed, lagging: &[String]) -> Option<Stri
 async fn remove(session: &Session, &Removal { id, early, yes }: &Removal) -> anyhow::Result<()> {
     let mut file = KeyFile::configured(session)?;
     let cluster = session.connect().await?;
-    let sealed = Sealed::read(&cluster).await?;
+    let sealed = SealedValues::read(&cluster).await?;
     let removal =
         KeyRemoval { id, file_name: file.name(), retired_ms: file.retired_ms(id).filter(|_| !early) };
     let spinner = progress::spinner("searching for uses of the key");

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use client::Cluster;
-use keys::{KeyId, KeyRing, Keychain};
+use keys::{KeyId, SealingKeyRing, TenantKeychain};
 use os::Host;
 use os::rng::OsRng;
 use proto::wire::{KeyOrigin, TenantKey};
@@ -98,12 +98,12 @@ async fn import_all(session: &Session, copies: &Copies) -> anyhow::Result<ExitCo
 /// Opens the copy of a key, also with a retired sealing key, and wraps it with the cluster's current one.
 pub(crate) async fn rewrapped(
     cluster: &Cluster<Host>,
-    ring: &KeyRing,
+    ring: &SealingKeyRing,
     tenant: &TenantName,
     key: &TenantKey,
 ) -> anyhow::Result<TenantKey> {
-    let sealer = ring.sealer(cluster).await?;
-    sealer.reseal_tenant_key(&OsRng::new(), &ring.with_retired(), tenant.as_str(), key).with_context(|| {
+    let current_key = ring.current_key(cluster).await?;
+    current_key.reseal_tenant_key(&OsRng::new(), &ring.with_retired(), tenant.as_str(), key).with_context(|| {
         format!("key {} of tenant {tenant} cannot be used (`clusterctl s3 sealing-key merge FILE` adds older sealing keys)", KeyId(key.id))
     })
 }
@@ -111,19 +111,19 @@ pub(crate) async fn rewrapped(
 /// Adds a [rewrapped] key to the cluster.
 pub(crate) async fn import(
     cluster: &Cluster<Host>,
-    ring: &KeyRing,
+    ring: &SealingKeyRing,
     tenant: &TenantName,
     key: TenantKey,
 ) -> anyhow::Result<()> {
     // An intruder may know the old key, so new objects get another one. A frozen tenant gets none, but its restore must go on.
-    drop(Keychain::for_writing(cluster, ring.clone(), tenant.as_str()).await);
+    drop(TenantKeychain::for_writing(cluster, ring.clone(), tenant.as_str()).await);
     let failed = format!("key {} of tenant {tenant} cannot be added", KeyId(key.id));
     cluster.add_tenant_key(tenant, key, KeyOrigin::Import).await.map(drop).context(failed)
 }
 
 async fn renew(session: &Session, tenant: &TenantName) -> anyhow::Result<()> {
     let (ring, cluster) = (KeyFile::configured(session)?.ring, session.connect().await?);
-    let key = ring.sealer(&cluster).await?.new_tenant_key(&OsRng::new(), tenant.as_str())?;
+    let key = ring.current_key(&cluster).await?.new_tenant_key(&OsRng::new(), tenant.as_str())?;
     let id = KeyId(key.id);
     cluster.add_tenant_key(tenant, key, KeyOrigin::Renewal).await?;
     session.format.print(&json!({ "tenant": tenant.as_str(), "id": id.to_string() }), || {

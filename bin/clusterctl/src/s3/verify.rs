@@ -11,7 +11,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use client::{Bucket, Cluster, GetOptions, S3Object, Tenant};
 use indicatif::ProgressBar;
-use keys::{KeyError, Keychain, verify};
+use keys::{KeyError, TenantKeychain, verify};
 use os::Host;
 use proto::limits::NULL_VERSION;
 use proto::text::with_causes;
@@ -64,7 +64,7 @@ struct Report {
 /// The check of one bucket.
 struct Verifier<'a> {
     bucket: &'a Bucket<Host>,
-    keys: Keychain,
+    keys: TenantKeychain,
     bar: &'a ProgressBar,
     file: &'a ProgressFile<'a>,
 }
@@ -99,7 +99,7 @@ pub(super) async fn run(
             continue;
         }
         bar.set_message(name.clone());
-        let keys = Keychain::for_reading(&cluster, ring.clone(), bucket.tenant().as_str()).await?;
+        let keys = TenantKeychain::for_reading(&cluster, ring.clone(), bucket.tenant().as_str()).await?;
         let verifier = Verifier { bucket, keys, bar: &bar, file: &file };
         verifier
             .run(&name, &mut report)

@@ -26,7 +26,7 @@ use std::ops::RangeInclusive;
 use client::{Bucket, Cluster, Precondition};
 use env::Env;
 use futures_util::{StreamExt, stream};
-use keys::{KeyError, KeyRing, Keychain};
+use keys::{KeyError, SealingKeyRing, TenantKeychain};
 use proto::{CommandId, DiskId, ErrorCode, ExtentId, ObjectKey, Timestamp, wire};
 
 use crate::{Error, invalid};
@@ -61,7 +61,7 @@ pub struct Options {
     /// The shards that are held in memory, at about 100 bytes each. If there are more, the disks are listed several times.
     pub memory_shards_max: usize,
     /// Authenticates the lists of parts of encrypted multipart objects. Other objects need no key.
-    pub sealing: Option<KeyRing>,
+    pub sealing: Option<SealingKeyRing>,
 }
 
 impl Default for Options {
@@ -307,7 +307,11 @@ impl<E: Env> Salvage<E> {
     }
 
     /// Checks that the cluster has the version's tenant key. Opens that key if the version has a list of parts.
-    async fn keys_for(&self, name: &ObjectName, version: &plan::Version) -> Result<Option<Keychain>, String> {
+    async fn keys_for(
+        &self,
+        name: &ObjectName,
+        version: &plan::Version,
+    ) -> Result<Option<TenantKeychain>, String> {
         let encryption = version.parts.first().and_then(plan::Part::parsed_encryption);
         let Some(encryption) = encryption.filter(keys::cipher::is_authenticated) else { return Ok(None) };
         let row = self
@@ -325,7 +329,7 @@ impl<E: Env> Salvage<E> {
         if encryption.salts.iter().all(|salt| *salt == 0) {
             return Ok(None);
         }
-        let mut keys = Keychain::new(
+        let mut keys = TenantKeychain::new(
             self.options.sealing.clone().ok_or("an encrypted multipart object needs --sealing-key")?,
         );
         let needed = encryption.tenant_key().and_then(|id| row.key(id));

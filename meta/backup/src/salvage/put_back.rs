@@ -9,7 +9,7 @@ use std::future::ready;
 use bytes::Bytes;
 use client::{Bucket, Precondition, PutError, PutOptions, Source, SourceError};
 use env::Env;
-use keys::Keychain;
+use keys::TenantKeychain;
 use proto::prost::Message;
 use proto::text::with_causes;
 use proto::wire::{Encryption, S3Facts};
@@ -27,7 +27,7 @@ pub(super) async fn put_back<E: Env>(
     key: &ObjectKey,
     candidate: &Candidate<'_>,
     precondition: Precondition,
-    keys: Option<&Keychain>,
+    keys: Option<&TenantKeychain>,
 ) -> Result<Version, Fate> {
     let mark = BTreeMap::from([(MARK.to_owned(), candidate.version.put.to_string())]);
     let put = Put { disks, bucket, key, stripes: &candidate.version.parts, precondition, keys };
@@ -48,7 +48,7 @@ struct Put<'a, E: Env, D> {
     key: &'a ObjectKey,
     stripes: &'a [Part],
     precondition: Precondition,
-    keys: Option<&'a Keychain>,
+    keys: Option<&'a TenantKeychain>,
 }
 
 impl<E: Env, D: Disks> Put<'_, E, D> {

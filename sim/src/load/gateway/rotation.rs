@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use keys::rotation::{Operator, Progress, Rotation, RotationError, Start};
-use keys::{KeyError, KeyId, KeyRing};
+use keys::{KeyError, KeyId, SealingKeyRing};
 use proto::Timestamp;
 use proto::wire::change_request::Change;
 use proto::wire::{RetireSealingKeys, TenantKeys};
@@ -88,7 +88,7 @@ pub(crate) async fn during_faults(cluster: &Cluster) {
 pub async fn rotate(
     world: &World,
     [cluster, second]: [&client::Cluster<SimEnv>; 2],
-    stored: &Mutex<KeyRing>,
+    stored: &Mutex<SealingKeyRing>,
     draws: &Stream,
 ) -> Result<(), Stop> {
     let first = lock(stored).newest();
@@ -130,8 +130,8 @@ struct Alice<'a> {
     cluster: &'a client::Cluster<SimEnv>,
     second: &'a client::Cluster<SimEnv>,
     draws: &'a Stream,
-    stored: &'a Mutex<KeyRing>,
-    ring: KeyRing,
+    stored: &'a Mutex<SealingKeyRing>,
+    ring: SealingKeyRing,
     /// The newest key before the first run.
     first: Option<KeyId>,
 }
@@ -143,7 +143,7 @@ impl Operator for Alice<'_> {
         "sealing.key".to_owned()
     }
 
-    fn ring(&self) -> &KeyRing {
+    fn ring(&self) -> &SealingKeyRing {
         &self.ring
     }
 

@@ -1,7 +1,7 @@
 //! Operators make a drill with the sealing keys of the first day. Whatever the source rotates later, these keys have to open the
 //! drilled tenant keys after a take-over.
 
-use keys::{KeyRing, Keychain};
+use keys::{SealingKeyRing, TenantKeychain};
 use proto::wire;
 
 use super::{MAIN, SECOND_SITE, Sites};
@@ -12,7 +12,7 @@ use crate::world::process::lock;
 
 /// The key file in the vault's safe, and the tenant keys that it has opened.
 pub(super) struct Drill {
-    ring: KeyRing,
+    ring: SealingKeyRing,
     keys: Vec<wire::TenantKey>,
 }
 
@@ -24,7 +24,7 @@ impl Sites {
         {
             return Ok(None);
         }
-        Keychain::for_writing(&self.operators[MAIN], ring.clone(), TENANT).await?;
+        TenantKeychain::for_writing(&self.operators[MAIN], ring.clone(), TENANT).await?;
         self.rounds(SECOND_SITE).await?;
         let sealing_keys = Vec::from_iter(ring.keys().iter().map(|key| key.id.0));
         self.operators[SECOND_SITE]

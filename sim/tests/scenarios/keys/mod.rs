@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{GetOptions, PutOptions, Source, SourceError};
 use keys::cipher::is_authenticated;
-use keys::{KeyError, KeyRing, rotation};
+use keys::{KeyError, SealingKeyRing, rotation};
 use proto::wire::{Resealed, SetBucket};
 use s3::get::GetRequest;
 use s3::put::Condition;
@@ -25,8 +25,8 @@ const OBJECT: Object = Object { tenant: TENANTS[0], number: 0, size: 135_000 };
 /// Gateways report their keys within this time.
 const REPORTED: Duration = Duration::from_secs(3);
 
-fn new_ring() -> KeyRing {
-    KeyRing::generate(&Stream::new(1))
+fn new_ring() -> SealingKeyRing {
+    SealingKeyRing::generate(&Stream::new(1))
 }
 
 /// Changed bytes are stored by a regular put, so all their checksums fit. The gateway returns an error, and no wrong byte.
@@ -125,7 +125,7 @@ fn a_wrong_wrap_stops_the_retirement() {
         gateway.set_ring(ring.clone());
         admin.set_sealing_key(id.0, ring.keys()[0].id.0).await.unwrap();
         let row = site.alice.tenant_keys(&OBJECT.tenant.parse().unwrap()).await.unwrap().keys.unwrap();
-        let new = ring.sealer(&site.alice).await.unwrap().seal(&draws, &[], &[0; 32]);
+        let new = ring.current_key(&site.alice).await.unwrap().seal(&draws, &[], &[0; 32]);
         let wrong = Resealed { owner: row.tenant, old: row.keys[0].wraps[0].clone(), new };
         admin.rewrap(vec![wrong], Vec::new()).await.unwrap();
         let done = rotation::reseal(&site.alice, &ring, |_| ()).await.unwrap();

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use client::Source;
 use env::{Env, Spawn};
 use keys::cipher::CustomerKey;
-use keys::{KeyError, KeyId, KeyRing, rotation};
+use keys::{KeyError, KeyId, SealingKeyRing, rotation};
 use proto::wire::change_request::Change;
 use proto::wire::{AccessKey, EraseTenant};
 use s3::access_keys::Preset;
@@ -39,12 +39,12 @@ pub(super) async fn connect(cluster: &Cluster, role: &str, name: &str) -> Client
     Client::connect(host.boot(), client::Options::new(cluster.meta_addresses())).await.unwrap()
 }
 
-pub(super) fn legacy_ring() -> KeyRing {
-    KeyRing::parse(&"07".repeat(32)).unwrap()
+pub(super) fn legacy_ring() -> SealingKeyRing {
+    SealingKeyRing::parse(&"07".repeat(32)).unwrap()
 }
 
 impl Site {
-    pub(super) async fn new(cluster: &Arc<Cluster>, ring: &KeyRing) -> Self {
+    pub(super) async fn new(cluster: &Arc<Cluster>, ring: &SealingKeyRing) -> Self {
         let (alice, bob) =
             (connect(cluster, "operator", "alice").await, connect(cluster, "operator", "bob").await);
         for tenant in TENANTS {
@@ -67,7 +67,7 @@ impl Site {
     }
 
     /// A gateway that sends no reports, and so learns nothing from their replies.
-    pub(super) async fn silent_gateway(&self, name: &str, ring: &KeyRing) -> Gateway<SimEnv> {
+    pub(super) async fn silent_gateway(&self, name: &str, ring: &SealingKeyRing) -> Gateway<SimEnv> {
         let client = connect(&self.cluster, "gateway", name).await;
         // Each stripe of a put becomes a part.
         client.set_part_time(Duration::ZERO);
@@ -75,7 +75,7 @@ impl Site {
         Gateway::new(client.env().clone(), client, ring.clone(), settings)
     }
 
-    pub(super) async fn gateway(&self, name: &str, ring: &KeyRing) -> Gateway<SimEnv> {
+    pub(super) async fn gateway(&self, name: &str, ring: &SealingKeyRing) -> Gateway<SimEnv> {
         let gateway = self.silent_gateway(name, ring).await;
         let reporter = gateway.clone();
         gateway.env().spawn().spawn("reports", async move { match reporter.report_key_uses().await {} });
@@ -83,7 +83,7 @@ impl Site {
     }
 
     /// The steps of a rotation between the two changes of the file.
-    pub(super) async fn reseal_and_retire(&self, ring: &KeyRing) -> Result<(), KeyError> {
+    pub(super) async fn reseal_and_retire(&self, ring: &SealingKeyRing) -> Result<(), KeyError> {
         assert_eq!(rotation::reseal(&self.alice, ring, |_| ()).await?.unopened, [""; 0]);
         let retire = Change::RetireSealingKeys(rotation::retirement(&self.alice, ring).await?);
         Ok(self.alice.admin().request_change(retire).await.map(drop)?)
@@ -101,16 +101,20 @@ impl Site {
     }
 
     /// The stage that `clusterctl tenant erase` would report with this file. It waits for a leader.
-    pub(super) async fn erasure(&self, tenant: &str, ring: &KeyRing) -> rotation::ErasureStage {
+    pub(super) async fn erasure(&self, tenant: &str, ring: &SealingKeyRing) -> rotation::ErasureStage {
         let ask = async || self.alice.tenant_keys(&tenant.parse().unwrap()).await;
         let reply = self.cluster.persist(Duration::from_mins(10), Duration::from_secs(1), ask).await.unwrap();
         rotation::ErasureStage::of(&reply.keys.unwrap(), &reply.sealing.unwrap(), ring)
     }
 
     /// Removes a sealing key without waiting for the end of older backups.
-    pub(super) async fn remove_key(&self, ring: &mut KeyRing, id: KeyId) -> Result<(), Box<dyn Error>> {
+    pub(super) async fn remove_key(
+        &self,
+        ring: &mut SealingKeyRing,
+        id: KeyId,
+    ) -> Result<(), Box<dyn Error>> {
         let removal = rotation::KeyRemoval { id, file_name: "the file".to_owned(), retired_ms: None };
-        removal.run(&self.alice, &rotation::Sealed::read(&self.alice).await?, ring).await.map(drop)
+        removal.run(&self.alice, &rotation::SealedValues::read(&self.alice).await?, ring).await.map(drop)
     }
 }
 

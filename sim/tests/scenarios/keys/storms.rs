@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::{join3, select};
-use keys::KeyRing;
+use keys::SealingKeyRing;
 use keys::cipher::is_authenticated;
 use keys::rotation::ErasureStage;
 use s3::{Code, Gateway, TENANT_KEY_TTL};
@@ -51,7 +51,7 @@ fn run(seed: u64) -> bool {
     scenario(plan, async |cluster, world| {
         eprintln!("seed {seed}");
         let draws = world.stream("operators");
-        let mut ring = if seed % 2 == 1 { legacy_ring() } else { KeyRing::generate(&draws) };
+        let mut ring = if seed % 2 == 1 { legacy_ring() } else { SealingKeyRing::generate(&draws) };
         let site = Site::new(cluster, &ring).await;
         let gateways = [site.gateway("s3-1", &ring).await, site.gateway("s3-2", &ring).await];
         let (is_calm, is_over) = (Cell::new(false), Cell::new(false));
@@ -104,7 +104,7 @@ fn run(seed: u64) -> bool {
 }
 
 /// Runs the rotation of `clusterctl`, while the file reaches each gateway at a random time.
-async fn rotate(site: &Site, gateways: &[Gateway<SimEnv>], ring: &mut KeyRing, draws: &Stream) {
+async fn rotate(site: &Site, gateways: &[Gateway<SimEnv>], ring: &mut SealingKeyRing, draws: &Stream) {
     let stored = Mutex::new(ring.clone());
     let first = ring.newest();
     let world = &site.cluster.world;

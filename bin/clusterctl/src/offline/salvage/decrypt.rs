@@ -4,7 +4,7 @@ use anyhow::{Context, anyhow, ensure};
 use backup::salvage::plan::Part;
 use bytes::Bytes;
 use keys::cipher::{Cipher, StreamDecryptor, is_authenticated};
-use keys::{KeyError, Keychain};
+use keys::{KeyError, TenantKeychain};
 use proto::prost::Message;
 use proto::wire::{Encryption, PartSizes, S3Facts};
 
@@ -12,14 +12,14 @@ use crate::keys::copies::Copies;
 
 /// Decrypts the stripes of one version, in their order. Segments span stripes, so some bytes come with the next stripe.
 pub(super) struct Decryption<'a> {
-    keys: Option<&'a Keychain>,
+    keys: Option<&'a TenantKeychain>,
     tenant: &'a str,
     /// The authenticated stream that has begun: a whole put, or a part of an upload.
     stream: Option<StreamDecryptor>,
 }
 
 impl<'a> Decryption<'a> {
-    pub(super) fn new(keys: Option<&'a Keychain>, tenant: &'a str) -> Self {
+    pub(super) fn new(keys: Option<&'a TenantKeychain>, tenant: &'a str) -> Self {
         Self { keys, tenant, stream: None }
     }
 

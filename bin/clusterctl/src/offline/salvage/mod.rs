@@ -19,7 +19,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use backup::salvage::plan::{Filter, plan};
-use keys::Keychain;
+use keys::TenantKeychain;
 use proto::BucketName;
 
 use super::disks::{OfflineDisk, complain, open_all};
@@ -62,7 +62,7 @@ pub(crate) struct Arguments {
 /// When no disk can be used, or nothing can be written.
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<bool> {
     // Without keys, all unencrypted objects can still be saved.
-    let mut keys = arguments.ring.read(session)?.map(Keychain::new);
+    let mut keys = arguments.ring.read(session)?.map(TenantKeychain::new);
     for row in arguments.copies.read(session, session.tenant.as_ref()).await? {
         keys.as_mut()
             .context("tenant keys open only with the sealing key: add --sealing-key FILE")?

@@ -10,7 +10,7 @@ use backup::salvage::read;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use indicatif::ProgressBar;
-use keys::Keychain;
+use keys::TenantKeychain;
 use proto::ShardName;
 
 use super::decrypt::Decryption;
@@ -55,7 +55,7 @@ pub(super) struct Writer<'a> {
     root: Option<PathBuf>,
     is_dry: bool,
     /// The sealing keys of the S3 gateways, and the keys of tenants.
-    keys: Option<Keychain>,
+    keys: Option<TenantKeychain>,
     codecs: read::Codecs,
     bar: ProgressBar,
 }
@@ -70,7 +70,7 @@ impl<'a> Writer<'a> {
         disks: &'a [OfflineDisk],
         root: Option<PathBuf>,
         is_dry: bool,
-        keys: Option<Keychain>,
+        keys: Option<TenantKeychain>,
         bytes: u64,
     ) -> anyhow::Result<Self> {
         if let Some(root) = root.as_ref().filter(|_| !is_dry) {
