@@ -16,6 +16,7 @@ mod sequence;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::Cluster;
 use env::{Clock, Env};
 use proto::limits::{KEY_REPORT_LIFE_MS, REWRAPS_MAX};
@@ -193,21 +194,43 @@ struct Pass<'a, E> {
 
 impl<E: Env> Pass<'_, E> {
     fn tenant_key(&mut self, tenant: &str, key: &TenantKey) -> Option<wire::Resealed> {
-        let resealed = match key.wrap_by(self.current_key.id().0) {
-            Some(wrap) => self.ring.open_wrap(tenant, key.id, wrap).map(|_| None),
-            None => self.current_key.reseal_tenant_key(self.env.rng(), self.ring, tenant, key).map(Some),
-        };
-        let note = |error| self.unopened.push(format!("key {} of tenant {tenant}: {error}", KeyId(key.id)));
-        let new = resealed.map_err(note).ok()??.wraps.pop()?;
-        Some(wire::Resealed { owner: tenant.to_owned(), old: key.wraps.last()?.clone(), new })
+        match self.new_wrap(tenant, key) {
+            Ok(Some(new)) => {
+                let old = key.wraps.last()?.clone();
+                Some(wire::Resealed { owner: tenant.to_owned(), old, new })
+            }
+            Ok(None) => None,
+            Err(error) => {
+                self.unopened.push(format!("key {} of tenant {tenant}: {error}", KeyId(key.id)));
+                None
+            }
+        }
+    }
+
+    /// Returns `None` if the key has a wrap of the current sealing key already.
+    fn new_wrap(&self, tenant: &str, key: &TenantKey) -> Result<Option<Bytes>, KeyError> {
+        if let Some(wrap) = key.wrap_by(self.current_key.id().0) {
+            // The retirement drops all other wraps, so this one has to open.
+            self.ring.open_wrap(tenant, key.id, wrap)?;
+            return Ok(None);
+        }
+        let mut resealed = self.current_key.reseal_tenant_key(self.env.rng(), self.ring, tenant, key)?;
+        Ok(resealed.wraps.pop())
     }
 
     fn secret(&mut self, key: AccessKey) -> Option<wire::Resealed> {
-        let note = |error| self.unopened.push(format!("access key {}: {error}", key.id));
-        let (secret, old) = (self.ring.open_secret(&key).map_err(note).ok()?, key.sealed_secret.clone());
-        (KeyId::of_sealed(&old) != Some(self.current_key.id())).then(|| {
-            let key = self.current_key.seal_secret(self.env.rng(), key, &secret);
-            wire::Resealed { owner: key.id, old, new: key.sealed_secret }
-        })
+        let secret = match self.ring.open_secret(&key) {
+            Ok(secret) => secret,
+            Err(error) => {
+                self.unopened.push(format!("access key {}: {error}", key.id));
+                return None;
+            }
+        };
+        if KeyId::of_sealed(&key.sealed_secret) == Some(self.current_key.id()) {
+            return None;
+        }
+        let old = key.sealed_secret.clone();
+        let resealed = self.current_key.seal_secret(self.env.rng(), key, &secret);
+        Some(wire::Resealed { owner: resealed.id, old, new: resealed.sealed_secret })
     }
 }
