@@ -32,7 +32,7 @@ pub struct SealingKeyRing {
     opens_retired: bool,
 }
 
-/// A sealing key.
+/// One key of the sealing key file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealingKey {
     /// Its name.
