@@ -61,7 +61,8 @@ fn check_features(workspace: &Workspace) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The gateway is stateless, and an edit of one daemon must not compile the others.
+/// The gateway is stateless, and an edit of one daemon must not compile the others. The backup, the import and the vault
+/// need keys, but answer no S3 requests.
 fn check_apart() -> anyhow::Result<()> {
     for (package, banned) in [
         (
@@ -70,6 +71,9 @@ fn check_apart() -> anyhow::Result<()> {
         ),
         ("cadole-meta-daemon", &["cadole-client", "cadole-node", "cadole-s3"]),
         ("cadole-node-daemon", &["cadole-client", "cadole-meta", "cadole-s3"]),
+        ("cadole-backup", &["cadole-s3"]),
+        ("cadole-import", &["cadole-s3"]),
+        ("cadole-vault", &["cadole-s3"]),
     ] {
         let tree = ["tree", "--package", package, "--prefix=none", "--format={p}"];
         let lines = run::output(run::cargo_command().args(tree))?;
