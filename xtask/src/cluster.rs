@@ -162,6 +162,10 @@ impl Cluster {
     }
 
     /// Waits until the first scrub of each disk has ended.
+    ///
+    /// # Errors
+    ///
+    /// When this takes longer than [`SCRUBBED_WITHIN`].
     pub(crate) fn wait_scrubbed(&self) -> anyhow::Result<()> {
         let start = Instant::now();
         while self.status()?["not_known"].as_array().is_none_or(|disks| !disks.is_empty()) {
@@ -200,16 +204,28 @@ impl Cluster {
 }
 
 /// Sets the keys of a TOML text in the configurations of the daemons that `name` selects. They apply after the next start.
+///
+/// # Errors
+///
+/// When the launcher cannot be built, or fails.
 pub(crate) fn configure(dir: &Path, name: &str, settings: &str) -> anyhow::Result<()> {
     launcher(dir, &["set", name, settings])
 }
 
 /// Limits the capacity of each disk of the storage nodes.
+///
+/// # Errors
+///
+/// As [`configure`].
 pub(crate) fn limit_disks(dir: &Path, mebibytes: u64) -> anyhow::Result<()> {
     configure(dir, "nodes", &format!("node.disk.capacity = '{mebibytes}MiB'"))
 }
 
 /// Adds a storage node with the settings of node 1, in its own rack. It starts with the other nodes.
+///
+/// # Errors
+///
+/// As [`configure`].
 pub(crate) fn add_node(dir: &Path, id: u32) -> anyhow::Result<()> {
     launcher(dir, &["add", "twin", &id.to_string(), &format!("rack-{id}")])
 }

@@ -27,24 +27,28 @@ const COMPILERS: [Need; 3] = [
     },
 ];
 
-// The further requirements of the tests.
+/// For the tests of released versions.
 pub(crate) const ZSTD: Need =
     Need { what: "zstd, which packs the released versions", present: || runs("zstd"), packages: &["zstd"] };
+/// For the checks of the Python files.
 pub(crate) const PIP: Need = Need {
     what: "pip, which installs ruff and mypy",
     present: || is_packaged("pip"),
     packages: &["python3-pip"],
 };
+/// For the tests and benchmarks that use S3.
 pub(crate) const S3_CLIENTS: Need = Need {
     what: "programs that speak S3, which tests run",
     present: || ["aws", "boto3", "rclone", "restic", "s3cmd"].into_iter().all(is_packaged),
     packages: &["awscli", "python3-boto3", "rclone", "restic", "s3cmd"],
 };
+/// For the tests of web pages.
 pub(crate) const BROWSER: Need = Need {
     what: "a browser and curl, with which tests read the status page",
     present: || runs("chromium") && runs("curl"),
     packages: &["chromium", "curl", "fonts-dejavu-core"],
 };
+/// For the tests of the portal.
 pub(crate) const PORTAL: Need = Need {
     what: "a driver for the browser, a library for signatures and PHP, for the tests of the portal",
     present: || {
@@ -53,16 +57,19 @@ pub(crate) const PORTAL: Need = Need {
     },
     packages: &["chromium-driver", "python3-selenium", "python3-cryptography", "php-cli", "tzdata"],
 };
+/// For the tests that run JavaScript.
 pub(crate) const NODE: Need = Need {
     what: "Node.js and npm, for the OpenID provider and the SDK for JavaScript",
     present: || is_packaged("node") && runs("npm"),
     packages: &["nodejs", "npm"],
 };
+/// For the tests of HTTPS.
 pub(crate) const OPENSSL: Need = Need {
     what: "openssl, which makes certificates for tests of HTTPS",
     present: || is_packaged("openssl"),
     packages: &["openssl"],
 };
+/// For the tests of the systemd units.
 pub(crate) const SYSTEMD: Need = Need {
     what: "systemd-analyze, which checks the units",
     present: || runs("systemd-analyze"),
@@ -83,14 +90,16 @@ pub(crate) const RELEASE_FOLDER: Need = Need {
     packages: &["python3-boto3", "iproute2"],
 };
 
-// The further requirements of nightly jobs.
+/// For the nightly check of the Debian packages.
 pub(crate) const LINTIAN: Need = Need {
     what: "lintian, which checks the packages",
     present: || is_packaged("lintian"),
     packages: &["lintian"],
 };
+/// For the nightly tests behind a proxy.
 pub(crate) const HAPROXY: Need =
     Need { what: "HAProxy", present: || Path::new("/usr/sbin/haproxy").exists(), packages: &["haproxy"] };
+/// For the nightly tests that back up a database.
 pub(crate) const PGBACKREST: Need = Need {
     what: "pgBackRest and PostgreSQL",
     present: || is_packaged("pgbackrest") && has_postgres(),
@@ -191,6 +200,7 @@ pub(crate) fn as_root(line: &str) -> anyhow::Result<()> {
     run::check(run::words(&format!("{prefix}{line}")).env("DEBIAN_FRONTEND", "noninteractive"))
 }
 
+/// Returns true if the program is on `PATH`, and reports its version.
 pub(crate) fn runs(program: &str) -> bool {
     succeeds(Command::new(program).arg("--version"))
 }

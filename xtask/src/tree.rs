@@ -160,12 +160,20 @@ pub(crate) fn toolchain() -> anyhow::Result<PathBuf> {
 }
 
 /// The files below the working directory that git tracks or would add.
+///
+/// # Errors
+///
+/// When git fails.
 pub(crate) fn files_of_checkout() -> anyhow::Result<Vec<PathBuf>> {
     let files = run::output(&mut run::words("git ls-files -z --cached --others --exclude-standard"))?;
     Ok(files.split('\0').map(PathBuf::from).filter(|file| file.is_file()).collect())
 }
 
 /// Copies the files of the checkout. They keep their times, so that cargo does not compile them again.
+///
+/// # Errors
+///
+/// When git fails, or a file cannot be copied.
 pub(crate) fn copy_checkout(copy: &Path) -> anyhow::Result<()> {
     clear(copy)?;
     for file in &files_of_checkout()? {
@@ -179,6 +187,10 @@ pub(crate) fn copy_checkout(copy: &Path) -> anyhow::Result<()> {
 
 /// Makes the files in `to` those of `from`. Files with the same content keep their times, so that cargo does not compile them
 /// again.
+///
+/// # Errors
+///
+/// When a file cannot be read, copied or removed.
 pub(crate) fn mirror(from: &Path, to: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(to)?;
     for (file, _) in Tree::of(to)?.files {
