@@ -10,9 +10,10 @@ use std::sync::OnceLock;
 
 use anyhow::{Context, ensure};
 use prerequisites::RELEASED_DIRECTORY;
+use support::{packages, run, tree};
 
 use crate::release::folder;
-use crate::{packages, run, sim, tree};
+use crate::sim;
 
 /// Names the bug that is switched on.
 const SWITCH: &str = "CADOLE_PLANT";

@@ -8,11 +8,11 @@ use std::process::Command;
 use std::time::Instant;
 
 use anyhow::Context;
+use support::run::{self, Profile};
+use support::{packages, tree};
 
 use crate::release::libraries::Libraries;
 use crate::release::licenses;
-use crate::run::{self, Profile};
-use crate::{packages, tree};
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-1");
 const SERVERS: &str = "cadole";

@@ -7,10 +7,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use clap::Args;
 use comfy_table::presets;
-
-use crate::cluster::Cluster;
-use crate::tree::{self, Tree};
-use crate::{packages, run, table};
+use support::cluster::Cluster;
+use support::tree::{self, Tree};
+use support::{packages, run, table};
 
 /// Time limit for the repair.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(300);

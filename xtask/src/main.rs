@@ -4,29 +4,21 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod bench;
-mod cache;
 mod chaos;
-mod cluster;
 mod deb;
 mod demo;
 mod mutants;
 mod nightly;
-mod packages;
-mod procfs;
 mod release;
-mod rocksdb;
-mod run;
 mod s3_tests;
 mod sim;
-mod table;
 mod test;
-mod tools;
-mod tree;
 
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use support::{packages, rocksdb, run};
 
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask", about = "Developer commands of Cadole.")]

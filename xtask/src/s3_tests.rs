@@ -9,9 +9,8 @@ use std::process::{Command, ExitCode, Stdio};
 
 use anyhow::Context;
 use clap::Args;
-
-use crate::cluster::{self, Cluster};
-use crate::{packages, run};
+use support::cluster::{self, Cluster};
+use support::{packages, run};
 
 /// The list of cases that are known to pass.
 const KNOWN: &str = "tests/s3/ceph.txt";

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
 use anyhow::Context;
+use support::run;
 
 use super::load::{Figures, Load, Workload, watched};
-use crate::run;
 
 /// The pool with the erasure code 4 + 2. `rados bench` rounds its objects up to a stripe of 16 KiB.
 pub(super) const CODED: &str = "coded";

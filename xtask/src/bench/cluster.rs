@@ -5,12 +5,12 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use serde_json::Value;
+use support::cluster::Cluster;
+use support::{packages, run, tools};
 
 use super::ceph::{CODED, COPIES, Ceph};
 use super::load::{Load, Workload, cases, compare, memory_bytes, number, table, title};
 use super::machine;
-use crate::cluster::Cluster;
-use crate::{packages, run, tools};
 
 pub(super) const SIZES: [u32; 3] = [4 << 10, 64 << 10, 4 << 20];
 /// Cadole replicates objects up to this size, so they are compared with Ceph's pool of three copies, too.

@@ -2,9 +2,9 @@
 //! the workspace.
 
 use clap::Args;
+use support::run;
 
 use super::machine;
-use crate::run;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {

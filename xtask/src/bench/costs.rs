@@ -4,12 +4,12 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use support::cluster::Cluster;
+use support::{packages, run};
 
 use super::cluster::{SHAPE, SIZES};
 use super::load::{Workload, cases, table, title};
 use super::machine;
-use crate::cluster::Cluster;
-use crate::{packages, run};
 
 /// The title of each column, and the beginning of the names of its events.
 const COLUMNS: [(&str, &str); 3] = [

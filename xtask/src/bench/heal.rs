@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use clap::Args;
 use serde_json::Value;
+use support::cluster::{self, Cluster};
+use support::run::{self, Profile};
+use support::tree::Tree;
 
 use super::window::Window;
 use super::{machine, random_file};
-use crate::cluster::{self, Cluster};
-use crate::run::{self, Profile};
-use crate::tree::Tree;
 
 /// Number of different contents. All other files are links to these.
 const CONTENTS: u64 = 16;

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use anyhow::{Context, ensure};
+use support::cluster::{self, Cluster};
+use support::procfs;
 
 use super::load::table;
 use super::machine;
-use crate::cluster::{self, Cluster};
-use crate::procfs;
 
 const SHAPE: [&str; 6] = ["--racks", "5", "--nodes-per-rack", "3", "--disks", "1"];
 const DISKS_OF_NODE: u32 = 20;

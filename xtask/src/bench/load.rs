@@ -8,9 +8,8 @@ use anyhow::Context;
 use clap::Args;
 use comfy_table::{Table, presets};
 use serde_json::Value;
-
-use crate::cluster::Cluster;
-use crate::{procfs, run, table};
+use support::cluster::Cluster;
+use support::{procfs, run, table};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 

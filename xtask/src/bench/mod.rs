@@ -23,10 +23,10 @@ use std::time::Instant;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
+use support::cluster::Cluster;
+use support::run::Profile;
+use support::{packages, procfs, run, tree};
 
-use crate::cluster::Cluster;
-use crate::run::Profile;
-use crate::{packages, procfs, run, tree};
 use load::Load;
 
 #[derive(Debug, Args)]

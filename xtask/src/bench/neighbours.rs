@@ -5,12 +5,12 @@ use std::process::Command;
 
 use anyhow::Context;
 use clap::Args;
+use support::cluster::Cluster;
+use support::packages;
+use support::run::{self, Profile};
 
 use super::machine;
 use super::network::Link;
-use crate::cluster::Cluster;
-use crate::packages;
-use crate::run::{self, Profile};
 
 /// With three nodes, the tenants meet on each of them.
 const SHAPE: [&str; 2] = ["--nodes-per-rack", "1"];

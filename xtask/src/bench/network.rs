@@ -4,12 +4,12 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
+use support::cluster::{self, Cluster};
+use support::run;
 
 use super::cluster::SHAPE;
 use super::load::{Figures, Load, cases, compare};
 use super::machine;
-use crate::cluster::{self, Cluster};
-use crate::run;
 
 const SIZES: [u32; 2] = [64 << 10, 4 << 20];
 

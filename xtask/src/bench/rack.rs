@@ -7,11 +7,11 @@ use std::{fs, thread};
 use anyhow::Context;
 use rustix::process::Signal;
 use serde_json::Value;
+use support::cluster::Cluster;
+use support::run;
 
 use super::load::{number, table};
 use super::machine;
-use crate::cluster::Cluster;
-use crate::run;
 
 const FAIL_AFTER: Duration = Duration::from_secs(3);
 

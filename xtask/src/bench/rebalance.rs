@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Args;
+use support::cluster::{self, Cluster};
+use support::run::{self, Profile};
+use support::tree::Tree;
 
 use super::heal::stage;
 use super::machine;
 use super::window::Window;
-use crate::cluster::{self, Cluster};
-use crate::run::{self, Profile};
-use crate::tree::Tree;
 
 /// Number of objects that the writer overwrites repeatedly, and that the reader reads.
 const LOAD_OBJECTS: u64 = 32;

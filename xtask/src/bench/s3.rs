@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use support::{packages, run, tools};
+
 use super::machine;
-use crate::{packages, run, tools};
 
 pub(super) fn run(
     options: &[String],

@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use crate::cluster::{Cluster, Io};
-use crate::run;
+use support::cluster::{Cluster, Io};
+use support::run;
 
 /// The counters at the begin of the interval.
 pub(super) struct Window {

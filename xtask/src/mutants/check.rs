@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use support::run;
+
 use super::TIME_LIMIT;
 use super::planted::Planted;
 use super::programs;
-use crate::run;
 use crate::sim::case::Case;
 use crate::sim::process;
 use crate::sim::program::Program;

@@ -3,13 +3,14 @@
 use std::fs;
 use std::path::Path;
 
+use support::stop::Stop;
+use support::tree;
+
 use super::check::{Check, Ended};
 use super::planted::Planted;
 use crate::sim::pool::{self, Work};
 use crate::sim::program::Program;
 use crate::sim::progress::Progress;
-use crate::sim::stop::Stop;
-use crate::tree;
 
 /// A process has reached the place.
 const REACHED: u8 = 1;

@@ -15,10 +15,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use support::packages;
+use support::run::cores;
+use support::stop::Stop;
 
-use crate::packages;
-use crate::run::cores;
-use crate::sim::{pool, program::Program, stop::Stop};
+use crate::sim::{pool, program::Program};
 use check::Check;
 use first::FirstPass;
 use planted::Planted;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
+use support::run;
+use support::tree;
 
 use super::programs::{self, Program};
-use crate::run;
-use crate::tree;
 
 /// The copy is planted up to this number of times. Each time the places whose switches do not compile are left out; the
 /// compiler names those of one crate only after the crates that it depends on compile.

@@ -5,8 +5,7 @@ use std::process::Command;
 
 use anyhow::Context;
 use serde::Deserialize;
-
-use crate::run;
+use support::run;
 
 /// A test program.
 #[derive(Debug)]

@@ -5,11 +5,11 @@ use std::fmt::Write as _;
 use std::fs;
 
 use comfy_table::presets;
+use support::table;
 
 use super::first::FirstPass;
 use super::planted::{Planted, PlantedFault};
 use super::trial::{Outcome, Trial};
-use crate::table;
 
 /// Prints how many branches of each part were taken, and lists the remaining branches in a file.
 ///

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
+use support::stop::Stop;
 
 use super::Arguments;
 use super::first::{FirstPass, Passed};
@@ -16,7 +17,6 @@ use super::planted::{Planted, PlantedFault};
 use crate::sim::pool::Work;
 use crate::sim::program::Program;
 use crate::sim::progress::Progress;
-use crate::sim::stop::Stop;
 
 /// A fault that is to be tried.
 #[derive(Debug)]

@@ -10,8 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
-
-use crate::run;
+use support::run;
 
 /// A commit declares a fix with the line `Fixes-seed: NUMBER` in its message.
 const TRAILER: &str = "Fixes-seed:";

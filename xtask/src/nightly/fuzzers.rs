@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context;
-
-use crate::{cache, run, tools};
+use support::{cache, run, tools};
 
 const PACKAGES: [&str; 2] = ["codec/fuzz", "node/store/fuzz"];
 const LIMITS: &str = "-max_total_time=180 -malloc_limit_mb=16 -rss_limit_mb=1024 -timeout=25";

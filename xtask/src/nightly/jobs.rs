@@ -6,11 +6,12 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use prerequisites::{Prerequisite, RELEASES};
 use rustix::process::geteuid;
+use support::{rocksdb, run, tools};
 
 use super::fuzzers;
 use crate::release::folder;
 use crate::test::Selection;
-use crate::{chaos, deb, rocksdb, run, tools};
+use crate::{chaos, deb};
 
 /// Tests that run with more cases: the name, the number of such jobs, filters as for `cargo xtask test`, and variables.
 const MORE_CASES: [(&str, u32, &str, &str); 17] = [

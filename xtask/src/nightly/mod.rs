@@ -15,8 +15,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use clap::{Args, value_parser};
 use rustix::process::{Signal, kill_process};
+use support::{cache, procfs, run};
 
-use crate::{cache, procfs, run, sim};
+use crate::sim;
 use failures::{Failure, Failures};
 use jobs::{Job, Seeding};
 use records::Records;

@@ -6,9 +6,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use support::run;
+use support::tree::Tree;
+
 use super::VERSION;
-use crate::tree::Tree;
-use crate::{deb, run};
+use crate::deb;
 
 /// The text of the archive's README, with places for the facts of the build.
 const README: &str = "deploy/archive/README.md";

@@ -6,8 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
 use prerequisites::Release;
-
-use crate::run;
+use support::run;
 
 const CHANGELOG: &str = "CHANGELOG.md";
 /// This word takes the place of the date in the heading of the version that is in work.

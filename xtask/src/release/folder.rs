@@ -9,8 +9,7 @@ use std::process::Command;
 use anyhow::Context;
 use prerequisites::RELEASED_DIRECTORY;
 use rustix::process::geteuid;
-
-use crate::{cache, packages, run, tools};
+use support::{cache, packages, run, tools};
 
 const SCRIPT: &str = "xtask/folder/write.py";
 

@@ -9,8 +9,7 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use serde::Deserialize;
-
-use crate::run::{self, Profile};
+use support::run::{self, Profile};
 
 /// A package's name and version.
 pub(super) type Key = (String, String);

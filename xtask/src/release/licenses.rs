@@ -53,7 +53,7 @@ fn files_of(package: &Crate) -> anyhow::Result<Vec<PathBuf>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::Profile;
+    use support::run::Profile;
 
     /// The text has the notices of crates and of the libraries within crates.
     #[test]

@@ -19,10 +19,10 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 use clap::Args;
 use prerequisites::Release;
+use support::run::{self, Profile};
+use support::tree::{self, Tree};
 
 use crate::deb;
-use crate::run::{self, Profile};
-use crate::tree::{self, Tree};
 use conditions::Purpose;
 use libraries::Libraries;
 

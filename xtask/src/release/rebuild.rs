@@ -8,9 +8,9 @@ use anyhow::{Context, ensure};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use prerequisites::{RELEASES, Release};
+use support::{cache, packages, run, tree};
 
 use super::folder;
-use crate::{cache, packages, run, tree};
 
 /// The programs, each with the level of the first release that has it.
 const PROGRAMS: [(&str, u32); 4] =
@@ -111,7 +111,7 @@ fn compile(release: &Release, work: &Path) -> anyhow::Result<PathBuf> {
             cargo.args(["--bin", program]);
         }
     }
-    let status = crate::rocksdb::run(cargo.current_dir(&source))?;
+    let status = support::rocksdb::run(cargo.current_dir(&source))?;
     ensure!(status.success(), "{} cannot be compiled: {status}", release.version);
     Ok(target.join("debug"))
 }

@@ -5,10 +5,10 @@ use std::fs;
 
 use anyhow::Context;
 use serde_json::{Value, json};
+use support::run;
 
 use super::VERSION;
 use super::libraries::{Bundled, Crate, Key, Libraries};
-use crate::run;
 
 /// The reference of the whole product.
 const PRODUCT: &str = "cadole";
@@ -133,7 +133,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::run::Profile;
+    use support::run::Profile;
 
     /// The bill has the programs and the libraries in them, and none that only tests, builds or other systems use.
     #[test]

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use serde::Serialize;
+use support::stop::{INTERRUPTED, Stop};
 
 use super::case::Case;
 use super::commit::Commit;
@@ -12,7 +13,6 @@ use super::failure::{Failure, in_a_line};
 use super::pool::{self, Work};
 use super::program::{Program, Run};
 use super::progress::Progress;
-use super::stop::{INTERRUPTED, Stop};
 use super::summary::{Summary, ratio};
 
 /// The most failures that are reported in detail, one for each checker.

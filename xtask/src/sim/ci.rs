@@ -6,6 +6,8 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
+use support::stop::INTERRUPTED;
+
 use super::campaign::{Campaign, Outcome};
 use super::case::Case;
 use super::commit::Commit;
@@ -14,7 +16,6 @@ use super::pool::{self, Work};
 use super::program::{Program, Run};
 use super::report::Kind;
 use super::seeds::Seeds;
-use super::stop::INTERRUPTED;
 
 /// The first seed of each step.
 const FIRST: u64 = 0;

@@ -24,7 +24,6 @@ mod report;
 mod search;
 mod seeds;
 mod shrink;
-pub(crate) mod stop;
 mod summary;
 
 use std::path::PathBuf;
@@ -32,15 +31,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use support::run::{Profile, cores};
+use support::stop::Stop;
 
-use crate::run::{Profile, cores};
 use campaign::Campaign;
 use case::Case;
 use commit::Commit;
 use hunt::Until;
 use program::Program;
 use seeds::{SeedRange, Seeds};
-use stop::Stop;
 
 pub(crate) use failure::seeds_in_log as failed_seeds_in_log;
 pub(crate) use seeds::fresh as fresh_seed;

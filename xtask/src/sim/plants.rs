@@ -6,13 +6,13 @@ use std::process::ExitCode;
 
 use anyhow::{bail, ensure};
 use comfy_table::{Table, presets};
+use support::stop::INTERRUPTED;
+use support::table;
 
 use super::campaign::Campaign;
 use super::commit::Commit;
 use super::hunt::{self, Bug, Until};
 use super::program::Program;
-use super::stop::INTERRUPTED;
-use crate::table;
 
 /// All planted bugs, or the one named `only`. A `recipe` replaces their own.
 ///

@@ -6,8 +6,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
-
-use super::stop::Stop;
+use support::stop::Stop;
 
 /// Interval at which the process is checked for its end.
 const LOOK: Duration = Duration::from_millis(5);

@@ -4,13 +4,13 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitCode;
 
 use anyhow::Context;
+use support::stop::INTERRUPTED;
 
 use super::case::Case;
 use super::commit::Commit;
 use super::failure::Failure;
 use super::process;
 use super::program::Program;
-use super::stop::INTERRUPTED;
 use super::summary::Summary;
 
 /// Runs the case and prints the result.

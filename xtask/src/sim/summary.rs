@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use comfy_table::{Table, presets};
 use serde::Serialize;
+use support::table;
 
 use super::program::Run;
 use super::report::{Kind, refused};
-use crate::table;
 
 /// The totals of all runs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]

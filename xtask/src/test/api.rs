@@ -12,9 +12,9 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use prerequisites::Prerequisite;
+use support::{packages, run};
 
 use super::workspace::{Package, Workspace};
-use crate::{packages, run};
 
 /// The directory with the listing of each package.
 const LISTINGS: &str = "tests/released-api-listings";

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use anyhow::Context;
 use clap::Args;
+use support::{packages, run};
 
 use super::filter::Part;
 use super::selection::{self, Selection};
 use super::times::Times;
 use super::workspace::{REAL, Suite, Workspace};
-use crate::{packages, run};
 
 /// A change of these files or directories reaches all crates.
 const SETTINGS: [&str; 4] = ["Cargo.toml", "Cargo.lock", ".cargo", ".config"];

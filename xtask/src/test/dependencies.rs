@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use prerequisites::Prerequisite;
+use support::{run, tools};
 
 use super::workspace::Workspace;
-use crate::{run, tools};
 
 /// The newest version of `cargo deny` that supports the workspace's oldest compiler.
 const DENY_VERSION: &str = "0.20.2";

@@ -15,8 +15,8 @@ mod workspace;
 use std::path::Path;
 
 use clap::Args;
+use support::{packages, run};
 
-use crate::{packages, run};
 pub(crate) use selection::Selection;
 use times::Times;
 

@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
+use support::packages::{self, install};
+use support::{run, tools};
+
 use super::selection::Test;
 use super::services;
-use crate::packages::{self, install};
-use crate::{run, tools};
 
 /// Provides programs, in the directory of Cadole's own if they are not installed.
 type Provide = fn(&Path) -> anyhow::Result<()>;

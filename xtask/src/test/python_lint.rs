@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context;
-
-use crate::{run, tools, tree};
+use support::{run, tools, tree};
 
 /// The versions are fixed, because a new rule must not fail a change that has nothing to do with it.
 const LINTERS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];

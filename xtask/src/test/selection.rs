@@ -7,12 +7,12 @@ use std::process::Command;
 
 use anyhow::ensure;
 use serde::Deserialize;
+use support::{packages, rocksdb, run, tools};
 
 use super::filter::{self, Part};
 use super::needs;
 use super::workspace::{REAL, Workspace};
 use crate::release::folder;
-use crate::{packages, rocksdb, run, tools};
 
 /// The version that is compiled if nextest is neither installed nor at hand from conda-forge.
 const NEXTEST_VERSION: &str = "0.9.143";

@@ -5,8 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context;
-
-use crate::{run, tree};
+use support::{run, tree};
 
 /// The packages that services compile.
 const PACKAGES: [&str; 6] =

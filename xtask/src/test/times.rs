@@ -4,8 +4,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use comfy_table::presets;
-
-use crate::{procfs, table};
+use support::{procfs, table};
 
 /// The steps so far, in order.
 #[derive(Default)]

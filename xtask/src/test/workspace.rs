@@ -5,9 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-
-use crate::run;
-use crate::tree::Tree;
+use support::run;
+use support::tree::Tree;
 
 /// The package whose tests start real processes.
 pub(super) const REAL: &str = "cadole-tests";

@@ -14,13 +14,13 @@ use anyhow::{Context, bail};
 use comfy_table::Table;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use serde_json::Value;
+use support::packages;
+use support::run::{self, Profile};
+use support::stop::Stop;
 
 use self::figures::{Figures, Goal};
 use self::programs::{Load, Programs, number};
 use super::machine;
-use crate::packages;
-use crate::run::{self, Profile};
-use crate::sim::stop::Stop;
 
 /// Size of a large shard, and of fio's large blocks.
 const LARGE: u64 = 1 << 20;

@@ -6,9 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use serde_json::Value;
-
-use crate::sim::stop::Stop;
-use crate::tree;
+use support::stop::Stop;
+use support::tree;
 
 /// The most files that fio reads at the same time.
 const FIO_FILES_MAX: usize = 64;

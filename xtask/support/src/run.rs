@@ -13,12 +13,12 @@ use crate::{procfs, rocksdb};
 const FIRST_BUILD: &str = "some twenty minutes of processor time";
 
 /// Number of processor cores that this process and its children may use.
-pub(crate) fn cores() -> usize {
+pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 /// The command with the words of this line: a program and its arguments. No shell is involved.
-pub(crate) fn words(line: &str) -> Command {
+pub fn words(line: &str) -> Command {
     let mut words = line.split(' ');
     let mut command = Command::new(words.next().unwrap_or_default());
     command.args(words);
@@ -30,7 +30,7 @@ pub(crate) fn words(line: &str) -> Command {
 /// # Errors
 ///
 /// When the command cannot be started or fails.
-pub(crate) fn check(command: &mut Command) -> anyhow::Result<()> {
+pub fn check(command: &mut Command) -> anyhow::Result<()> {
     let name = command.get_program().to_string_lossy().into_owned();
     let status = command.status().with_context(|| format!("cannot start {name}"))?;
     if !status.success() {
@@ -45,7 +45,7 @@ pub(crate) fn check(command: &mut Command) -> anyhow::Result<()> {
 /// # Errors
 ///
 /// When the command cannot be started or fails.
-pub(crate) fn output(command: &mut Command) -> anyhow::Result<String> {
+pub fn output(command: &mut Command) -> anyhow::Result<String> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = command.stderr(Stdio::inherit()).output().with_context(|| format!("cannot start {name}"))?;
     if !output.status.success() {
@@ -59,7 +59,7 @@ pub(crate) fn output(command: &mut Command) -> anyhow::Result<String> {
 /// # Errors
 ///
 /// When cargo fails.
-pub(crate) fn cargo(arguments: &[&str], environment: &[(&str, &str)]) -> anyhow::Result<()> {
+pub fn cargo(arguments: &[&str], environment: &[(&str, &str)]) -> anyhow::Result<()> {
     let shown = arguments.join(" ");
     eprintln!("+ cargo {shown}");
     let mut command = cargo_command();
@@ -72,7 +72,7 @@ pub(crate) fn cargo(arguments: &[&str], environment: &[(&str, &str)]) -> anyhow:
 
 /// The compiler settings for programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Profile {
+pub enum Profile {
     /// For tests: fast to compile, with overflow checks.
     Dev,
     /// Like `Dev`, but never with a prebuilt RocksDB.
@@ -92,25 +92,25 @@ const OPTIMIZED: &str = "cadole-benches cadole-cadoled cadole-client cadole-daem
                          quinn-proto quinn-udp rustls s3s tracing-subscriber";
 
 /// The programs of a cluster: the daemon, the operators' tool and the S3 gateway.
-pub(crate) const CLUSTER: [&str; 3] = ["cadoled", "clusterctl", "cadole-s3"];
+pub const CLUSTER: [&str; 3] = ["cadoled", "clusterctl", "cadole-s3"];
 /// The programs that operators install: those of a cluster, and the portal.
-pub(crate) const INSTALLED: [&str; 4] = ["cadoled", "clusterctl", "cadole-s3", "cadole-portal"];
+pub const INSTALLED: [&str; 4] = ["cadoled", "clusterctl", "cadole-s3", "cadole-portal"];
 /// The chaos test.
-pub(crate) const CHAOS: &str = "cadole-chaos";
+pub const CHAOS: &str = "cadole-chaos";
 /// The programs of a release. The chaos test is built apart, so that the others do not get the features of its libraries.
-pub(crate) const PACKAGED: [&[&str]; 2] = [&INSTALLED, &[CHAOS]];
+pub const PACKAGED: [&[&str]; 2] = [&INSTALLED, &[CHAOS]];
 /// The program that configures and starts the daemons of test clusters.
-pub(crate) const LAUNCHER: &str = "cadole-launcher";
+pub const LAUNCHER: &str = "cadole-launcher";
 
 /// The library of the S3 gateway declares a newer compiler than it needs.
-pub(crate) const ANY_COMPILER: &str = "--ignore-rust-version";
+pub const ANY_COMPILER: &str = "--ignore-rust-version";
 
 /// Builds programs of the workspace, prints how long that takes, and returns their directory.
 ///
 /// # Errors
 ///
 /// When the build fails.
-pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathBuf> {
+pub fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathBuf> {
     let optimize = |name| {
         ["opt-level=3", "codegen-units=1", "incremental=false"]
             .map(|setting| format!("--config=profile.dev.package.{name}.{setting}"))
@@ -146,7 +146,7 @@ pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathB
 ///
 /// Cargo compiles each library with the features that any selected package wants. With the whole workspace, programs and tests
 /// share all libraries. Programs that operators install must not get the features of the tests.
-pub(crate) fn selection(profile: Profile, programs: &[&str]) -> Vec<String> {
+pub fn selection(profile: Profile, programs: &[&str]) -> Vec<String> {
     let built_together =
         PACKAGED.into_iter().find(|build| programs.iter().all(|program| build.contains(program)));
     let packages = match (profile, built_together) {
@@ -158,7 +158,7 @@ pub(crate) fn selection(profile: Profile, programs: &[&str]) -> Vec<String> {
 }
 
 /// The package of a program of [`PACKAGED`].
-pub(crate) fn package_of(program: &str) -> Option<&'static str> {
+pub fn package_of(program: &str) -> Option<&'static str> {
     match program {
         "cadoled" => Some("cadole-cadoled"),
         "clusterctl" => Some("cadole-clusterctl"),
@@ -174,7 +174,7 @@ pub(crate) fn package_of(program: &str) -> Option<&'static str> {
 /// # Errors
 ///
 /// When the working directory is in no workspace.
-pub(crate) fn root() -> anyhow::Result<PathBuf> {
+pub fn root() -> anyhow::Result<PathBuf> {
     let manifest = output(cargo_command().args(["locate-project", "--workspace", "--message-format=plain"]))?;
     Ok(PathBuf::from(manifest).with_file_name(""))
 }
@@ -184,7 +184,7 @@ pub(crate) fn root() -> anyhow::Result<PathBuf> {
 /// # Errors
 ///
 /// When cargo does not report the directory.
-pub(crate) fn target_directory() -> anyhow::Result<PathBuf> {
+pub fn target_directory() -> anyhow::Result<PathBuf> {
     let metadata = output(cargo_command().args(["metadata", "--format-version", "1", "--no-deps"]))?;
     let metadata: serde_json::Value = serde_json::from_str(&metadata).context("cargo metadata is no JSON")?;
     let target = metadata["target_directory"].as_str().context("cargo names no target directory")?;
@@ -195,13 +195,13 @@ pub(crate) fn target_directory() -> anyhow::Result<PathBuf> {
 const OWN_PACKAGE: [&str; 4] = ["CARGO_BIN_", "CARGO_MANIFEST_", "CARGO_PKG_", "CARGO_PRIMARY_"];
 
 /// The cargo that started this program.
-pub(crate) fn cargo_command() -> Command {
+pub fn cargo_command() -> Command {
     command_beside_cargo(env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned()))
 }
 
 /// A program that is or starts cargo, without the variables of [`OWN_PACKAGE`]. Some build scripts read these variables, and
 /// cargo would compile their crates again whenever `cargo xtask` and `cargo build` alternate.
-pub(crate) fn command_beside_cargo(program: impl AsRef<std::ffi::OsStr>) -> Command {
+pub fn command_beside_cargo(program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
     let names = env::vars_os().map(|(name, _)| name);
     let own = names.filter(|name| OWN_PACKAGE.iter().any(|own| name.to_string_lossy().starts_with(own)));

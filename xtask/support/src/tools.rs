@@ -11,7 +11,7 @@ use anyhow::Context;
 use crate::{cache, packages, run};
 
 /// Debian's Python, for which Debian's packages install their modules.
-pub(crate) const PYTHON: &str = "/usr/bin/python3";
+pub const PYTHON: &str = "/usr/bin/python3";
 
 fn directory(name: &str) -> anyhow::Result<PathBuf> {
     Ok(cache::dir("tools").context("there is no directory for tools: set HOME or XDG_CACHE_HOME")?.join(name))
@@ -22,7 +22,7 @@ fn directory(name: &str) -> anyhow::Result<PathBuf> {
 /// # Errors
 ///
 /// When the program is missing and cannot be compiled.
-pub(crate) fn of_cargo(name: &str, version: &str) -> anyhow::Result<PathBuf> {
+pub fn of_cargo(name: &str, version: &str) -> anyhow::Result<PathBuf> {
     if packages::runs(name) {
         return Ok(name.into());
     }
@@ -51,7 +51,7 @@ pub(crate) fn of_cargo(name: &str, version: &str) -> anyhow::Result<PathBuf> {
 /// # Errors
 ///
 /// When a package cannot be downloaded.
-pub(crate) fn of_python(requirements: &[&str]) -> anyhow::Result<PathBuf> {
+pub fn of_python(requirements: &[&str]) -> anyhow::Result<PathBuf> {
     installed(&format!("{}-python", requirements.join("-").replace("==", "-")), |root| {
         packages::install([&packages::PIP])?;
         let mut pip = Command::new(PYTHON);
@@ -73,7 +73,7 @@ pub(crate) fn of_python(requirements: &[&str]) -> anyhow::Result<PathBuf> {
 /// # Errors
 ///
 /// When it is not installed, and cannot be downloaded.
-pub(crate) fn actionlint() -> anyhow::Result<PathBuf> {
+pub fn actionlint() -> anyhow::Result<PathBuf> {
     if packages::runs("actionlint") {
         return Ok("actionlint".into());
     }
@@ -88,7 +88,7 @@ pub(crate) fn actionlint() -> anyhow::Result<PathBuf> {
 /// # Errors
 ///
 /// When a package cannot be downloaded.
-pub(crate) fn link_servers(bin: &Path) -> anyhow::Result<()> {
+pub fn link_servers(bin: &Path) -> anyhow::Result<()> {
     link(&unpacked("prometheus")?.join("usr/bin"), &["prometheus", "promtool"], bin)?;
     link(&unpacked("nginx")?.join("usr/sbin"), &["nginx"], bin)
 }
@@ -98,7 +98,7 @@ pub(crate) fn link_servers(bin: &Path) -> anyhow::Result<()> {
 /// # Errors
 ///
 /// When the package cannot be downloaded.
-pub(crate) fn link_minio(bin: &Path) -> anyhow::Result<()> {
+pub fn link_minio(bin: &Path) -> anyhow::Result<()> {
     if !directory("minio")?.exists() && !packages::runs("micromamba") {
         return Ok(());
     }
@@ -110,7 +110,7 @@ pub(crate) fn link_minio(bin: &Path) -> anyhow::Result<()> {
 /// # Errors
 ///
 /// When a package cannot be downloaded.
-pub(crate) fn link_s3_peers(bin: &Path) -> anyhow::Result<()> {
+pub fn link_s3_peers(bin: &Path) -> anyhow::Result<()> {
     link(&of_conda("s3-peers", "seaweedfs garage")?, &["weed", "garage"], bin)?;
     link_minio(bin)
 }
@@ -121,7 +121,7 @@ pub(crate) fn link_s3_peers(bin: &Path) -> anyhow::Result<()> {
 /// # Errors
 ///
 /// When a package cannot be downloaded.
-pub(crate) fn link_ceph(dir: &Path) -> anyhow::Result<()> {
+pub fn link_ceph(dir: &Path) -> anyhow::Result<()> {
     let root = installed("ceph", |root| {
         fs::create_dir(root.join("partial"))?;
         let mut apt = run::words("apt-get install --download-only --reinstall --no-install-recommends -qq");
@@ -136,7 +136,7 @@ pub(crate) fn link_ceph(dir: &Path) -> anyhow::Result<()> {
 /// # Errors
 ///
 /// When a client cannot be installed.
-pub(crate) fn link_s3_clients(bin: &Path) -> anyhow::Result<()> {
+pub fn link_s3_clients(bin: &Path) -> anyhow::Result<()> {
     let programs = of_conda("s3-clients", "minio-client s5cmd")
         .context("mc and s5cmd come from conda-forge: install micromamba, and put it on PATH")?;
     link(&programs, &["mc", "s5cmd"], bin)?;
@@ -153,10 +153,10 @@ pub(crate) fn link_s3_clients(bin: &Path) -> anyhow::Result<()> {
 /// # Errors
 ///
 /// When a module cannot be installed.
-pub(crate) fn link_portal_modules(bin: &Path) -> anyhow::Result<()> {
+pub fn link_portal_modules(bin: &Path) -> anyhow::Result<()> {
     const FILES: [(&str, &str); 2] = [
-        ("package.json", include_str!("../../tests/portal/package.json")),
-        ("package-lock.json", include_str!("../../tests/portal/package-lock.json")),
+        ("package.json", include_str!("../../../tests/portal/package.json")),
+        ("package-lock.json", include_str!("../../../tests/portal/package-lock.json")),
     ];
     let mut versions = DefaultHasher::new();
     FILES.hash(&mut versions);

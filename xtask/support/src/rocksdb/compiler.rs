@@ -24,12 +24,12 @@ const LIST: &str = "rocksdb_lib_sources.txt";
 const REPLACED: &str = "util/build_version.cc";
 
 /// Returns true if this program was started as the C++ compiler.
-pub(crate) fn is_asked_for() -> bool {
+pub fn is_asked_for() -> bool {
     env::args_os().next().is_some_and(|name| Path::new(&name).file_name() == Some(OsStr::new(NAME)))
 }
 
 /// Acts as the C++ compiler for this program's arguments.
-pub(crate) fn run() -> ExitCode {
+pub fn run() -> ExitCode {
     let arguments: Vec<OsString> = env::args_os().skip(1).collect();
     match compile(&arguments) {
         Ok(()) => ExitCode::SUCCESS,

@@ -10,7 +10,7 @@ use rustix::process::geteuid;
 use crate::run;
 
 /// A requirement of the build, how to check for it, and the packages that provide it.
-pub(crate) struct Need {
+pub struct Need {
     what: &'static str,
     present: fn() -> bool,
     packages: &'static [&'static str],
@@ -28,7 +28,7 @@ const COMPILERS: [Need; 3] = [
 ];
 
 /// For the tests of released versions.
-pub(crate) const ZSTD: Need =
+pub const ZSTD: Need =
     Need { what: "zstd, which packs the released versions", present: || runs("zstd"), packages: &["zstd"] };
 /// For the checks of the Python files.
 pub(crate) const PIP: Need = Need {
@@ -37,19 +37,19 @@ pub(crate) const PIP: Need = Need {
     packages: &["python3-pip"],
 };
 /// For the tests and benchmarks that use S3.
-pub(crate) const S3_CLIENTS: Need = Need {
+pub const S3_CLIENTS: Need = Need {
     what: "programs that speak S3, which tests run",
     present: || ["aws", "boto3", "rclone", "restic", "s3cmd"].into_iter().all(is_packaged),
     packages: &["awscli", "python3-boto3", "rclone", "restic", "s3cmd"],
 };
 /// For the tests of web pages.
-pub(crate) const BROWSER: Need = Need {
+pub const BROWSER: Need = Need {
     what: "a browser and curl, with which tests read the status page",
     present: || runs("chromium") && runs("curl"),
     packages: &["chromium", "curl", "fonts-dejavu-core"],
 };
 /// For the tests of the portal.
-pub(crate) const PORTAL: Need = Need {
+pub const PORTAL: Need = Need {
     what: "a driver for the browser, a library for signatures and PHP, for the tests of the portal",
     present: || {
         ["chromedriver", "selenium", "cryptography", "php"].into_iter().all(is_packaged)
@@ -58,19 +58,19 @@ pub(crate) const PORTAL: Need = Need {
     packages: &["chromium-driver", "python3-selenium", "python3-cryptography", "php-cli", "tzdata"],
 };
 /// For the tests that run JavaScript.
-pub(crate) const NODE: Need = Need {
+pub const NODE: Need = Need {
     what: "Node.js and npm, for the OpenID provider and the SDK for JavaScript",
     present: || is_packaged("node") && runs("npm"),
     packages: &["nodejs", "npm"],
 };
 /// For the tests of HTTPS.
-pub(crate) const OPENSSL: Need = Need {
+pub const OPENSSL: Need = Need {
     what: "openssl, which makes certificates for tests of HTTPS",
     present: || is_packaged("openssl"),
     packages: &["openssl"],
 };
 /// For the tests of the systemd units.
-pub(crate) const SYSTEMD: Need = Need {
+pub const SYSTEMD: Need = Need {
     what: "systemd-analyze, which checks the units",
     present: || runs("systemd-analyze"),
     packages: &["systemd"],
@@ -84,23 +84,23 @@ const PACKAGING: Need = Need {
 };
 
 /// The further requirement of `cargo xtask release` and `cargo xtask rebuild-release`.
-pub(crate) const RELEASE_FOLDER: Need = Need {
+pub const RELEASE_FOLDER: Need = Need {
     what: "boto3 and ip, with which the cluster of a release is written",
     present: || is_packaged("boto3") && Path::new("/sbin/ip").exists(),
     packages: &["python3-boto3", "iproute2"],
 };
 
 /// For the nightly check of the Debian packages.
-pub(crate) const LINTIAN: Need = Need {
+pub const LINTIAN: Need = Need {
     what: "lintian, which checks the packages",
     present: || is_packaged("lintian"),
     packages: &["lintian"],
 };
 /// For the nightly tests behind a proxy.
-pub(crate) const HAPROXY: Need =
+pub const HAPROXY: Need =
     Need { what: "HAProxy", present: || Path::new("/usr/sbin/haproxy").exists(), packages: &["haproxy"] };
 /// For the nightly tests that back up a database.
-pub(crate) const PGBACKREST: Need = Need {
+pub const PGBACKREST: Need = Need {
     what: "pgBackRest and PostgreSQL",
     present: || is_packaged("pgbackrest") && has_postgres(),
     packages: &["pgbackrest", "postgresql"],
@@ -111,7 +111,7 @@ pub(crate) const PGBACKREST: Need = Need {
 /// # Errors
 ///
 /// When a package is missing and cannot be installed. The error contains the command to type.
-pub(crate) fn ensure_compilers() -> anyhow::Result<()> {
+pub fn ensure_compilers() -> anyhow::Result<()> {
     install(&COMPILERS)
 }
 
@@ -120,7 +120,7 @@ pub(crate) fn ensure_compilers() -> anyhow::Result<()> {
 /// # Errors
 ///
 /// As [`ensure_compilers`].
-pub(crate) fn ensure() -> anyhow::Result<()> {
+pub fn ensure() -> anyhow::Result<()> {
     install(COMPILERS.iter().chain([
         &ZSTD,
         &PIP,
@@ -139,7 +139,7 @@ pub(crate) fn ensure() -> anyhow::Result<()> {
 /// # Errors
 ///
 /// As [`ensure_compilers`].
-pub(crate) fn ensure_packaging() -> anyhow::Result<()> {
+pub fn ensure_packaging() -> anyhow::Result<()> {
     install(COMPILERS.iter().chain([&PACKAGING]))
 }
 
@@ -148,7 +148,7 @@ pub(crate) fn ensure_packaging() -> anyhow::Result<()> {
 /// # Errors
 ///
 /// As [`ensure_compilers`].
-pub(crate) fn install<'a>(needs: impl IntoIterator<Item = &'a Need>) -> anyhow::Result<()> {
+pub fn install<'a>(needs: impl IntoIterator<Item = &'a Need>) -> anyhow::Result<()> {
     let missing: Vec<&Need> = needs.into_iter().filter(|need| !(need.present)()).collect();
     if missing.is_empty() {
         return Ok(());
@@ -170,7 +170,7 @@ pub(crate) fn install<'a>(needs: impl IntoIterator<Item = &'a Need>) -> anyhow::
 /// # Errors
 ///
 /// As [`ensure`].
-pub(crate) fn ensure_for_root() -> anyhow::Result<()> {
+pub fn ensure_for_root() -> anyhow::Result<()> {
     let need = Need {
         what: "tools for file systems, networks and clocks, for power cuts and the chaos test",
         present: || {
@@ -201,7 +201,7 @@ pub(crate) fn as_root(line: &str) -> anyhow::Result<()> {
 }
 
 /// Returns true if the program is on `PATH`, and reports its version.
-pub(crate) fn runs(program: &str) -> bool {
+pub fn runs(program: &str) -> bool {
     succeeds(Command::new(program).arg("--version"))
 }
 

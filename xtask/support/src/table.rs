@@ -5,7 +5,7 @@ use std::ops::Range;
 use comfy_table::{CellAlignment, Table};
 
 /// A table without rows, in the style of a preset of `comfy_table`. The columns `numbers` are aligned to the right.
-pub(crate) fn new(preset: &str, header: &[&str], numbers: Range<usize>) -> Table {
+pub fn new(preset: &str, header: &[&str], numbers: Range<usize>) -> Table {
     let mut table = Table::new();
     table.load_preset(preset).set_header(header);
     for column in table.column_iter_mut().filter(|column| numbers.contains(&column.index)) {

@@ -5,32 +5,32 @@ use std::fs;
 use rustix::process::Pid;
 
 /// User and system time of a process so far, in seconds. `None` if the process is not running.
-pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
+pub fn cpu_seconds(pid: u32) -> Option<f64> {
     seconds(&pid.to_string(), 14)
 }
 
 /// User and system time, in seconds, of all child processes that have ended, including their own children.
-pub(crate) fn cpu_seconds_of_children() -> f64 {
+pub fn cpu_seconds_of_children() -> f64 {
     seconds("self", 16).unwrap_or(0.0)
 }
 
 /// The resident memory of a process. `None` if the process is not running.
-pub(crate) fn resident_bytes(pid: u32) -> Option<u64> {
+pub fn resident_bytes(pid: u32) -> Option<u64> {
     Some(number(pid, "status", "VmRSS")? * 1024)
 }
 
 /// The peak of the resident memory of a process. `None` if the process is not running.
-pub(crate) fn resident_bytes_max(pid: u32) -> Option<u64> {
+pub fn resident_bytes_max(pid: u32) -> Option<u64> {
     Some(number(pid, "status", "VmHWM")? * 1024)
 }
 
 /// The bytes that a process has read from and written to devices. `None` if the process is not running.
-pub(crate) fn io_bytes(pid: u32) -> Option<(u64, u64)> {
+pub fn io_bytes(pid: u32) -> Option<(u64, u64)> {
     Some((number(pid, "io", "read_bytes")?, number(pid, "io", "write_bytes")?))
 }
 
 /// The processes that were started with this environment variable.
-pub(crate) fn with_variable(name: &str, value: &str) -> Vec<Pid> {
+pub fn with_variable(name: &str, value: &str) -> Vec<Pid> {
     let variable = format!("{name}={value}");
     let marked = |entry: fs::DirEntry| {
         let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
@@ -41,7 +41,7 @@ pub(crate) fn with_variable(name: &str, value: &str) -> Vec<Pid> {
 }
 
 /// The value in the first line `KEY: VALUE` with this key, in a file below `/proc`.
-pub(crate) fn value(file: &str, key: &str) -> Option<String> {
+pub fn value(file: &str, key: &str) -> Option<String> {
     let text = fs::read_to_string(format!("/proc/{file}")).ok()?;
     let (_, value) = text.lines().find_map(|line| line.strip_prefix(key)?.split_once(':'))?;
     Some(value.trim().to_owned())

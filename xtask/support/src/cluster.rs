@@ -18,7 +18,7 @@ const SCRUBBED_WITHIN: Duration = Duration::from_mins(20);
 const SCRUB_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A running cluster. Dropping it stops the cluster.
-pub(crate) struct Cluster {
+pub struct Cluster {
     bin: PathBuf,
     dir: PathBuf,
     supervisor: Child,
@@ -33,7 +33,7 @@ impl Cluster {
     /// # Errors
     ///
     /// When the cluster does not start.
-    pub(crate) fn start(bin: &Path, dir: &Path, shape: &[&str]) -> anyhow::Result<Self> {
+    pub fn start(bin: &Path, dir: &Path, shape: &[&str]) -> anyhow::Result<Self> {
         Self::start_in(None, bin, dir, shape)
     }
 
@@ -42,12 +42,7 @@ impl Cluster {
     /// # Errors
     ///
     /// When the cluster does not start.
-    pub(crate) fn start_between(
-        bin: &Path,
-        dir: &Path,
-        servers: &str,
-        clients: &str,
-    ) -> anyhow::Result<Self> {
+    pub fn start_between(bin: &Path, dir: &Path, servers: &str, clients: &str) -> anyhow::Result<Self> {
         let mut cluster = Self::start_in(Some(servers), bin, dir, &[])?;
         cluster.clients = Some(clients.to_owned());
         Ok(cluster)
@@ -79,7 +74,7 @@ impl Cluster {
     }
 
     /// A `clusterctl` command for this cluster.
-    pub(crate) fn clusterctl(&self) -> Command {
+    pub fn clusterctl(&self) -> Command {
         let mut command = command_in(self.clients.as_deref(), &self.bin.join("clusterctl"));
         command.arg("--config").arg(self.dir.join("clusterctl.toml"));
         command
@@ -90,7 +85,7 @@ impl Cluster {
     /// # Errors
     ///
     /// When the command fails.
-    pub(crate) fn json(&self, arguments: &[&str]) -> anyhow::Result<Value> {
+    pub fn json(&self, arguments: &[&str]) -> anyhow::Result<Value> {
         let said = run::output(self.clusterctl().args(arguments).arg("--json"))?;
         serde_json::from_str(&said)
             .with_context(|| format!("clusterctl {} printed no JSON", arguments.join(" ")))
@@ -101,7 +96,7 @@ impl Cluster {
     /// # Errors
     ///
     /// When the command fails.
-    pub(crate) fn dev(&self, arguments: &[&str]) -> anyhow::Result<()> {
+    pub fn dev(&self, arguments: &[&str]) -> anyhow::Result<()> {
         let mut command = Command::new(self.bin.join("cadoled"));
         run::check(command.arg("dev").arg("--dir").arg(&self.dir).args(arguments).stdout(Stdio::null()))
     }
@@ -111,7 +106,7 @@ impl Cluster {
     /// # Errors
     ///
     /// When one of them does not run.
-    pub(crate) fn signal(&self, names: &[String], signal: Signal) -> anyhow::Result<()> {
+    pub fn signal(&self, names: &[String], signal: Signal) -> anyhow::Result<()> {
         let daemons = self.daemons();
         names.iter().try_for_each(|name| {
             let pid = daemons.get(name).and_then(|pid| Pid::from_raw(i32::try_from(*pid).ok()?));
@@ -124,7 +119,7 @@ impl Cluster {
     /// # Errors
     ///
     /// When the command fails.
-    pub(crate) fn status(&self) -> anyhow::Result<Value> {
+    pub fn status(&self) -> anyhow::Result<Value> {
         // The exit status is ignored, because the output also tells whether the cluster is healthy.
         let output =
             self.clusterctl().args(["status", "--json"]).output().context("cannot start clusterctl")?;
@@ -136,7 +131,7 @@ impl Cluster {
     /// # Errors
     ///
     /// When this takes longer than `timeout`.
-    pub(crate) fn wait_whole(&self, timeout: Duration) -> anyhow::Result<Duration> {
+    pub fn wait_whole(&self, timeout: Duration) -> anyhow::Result<Duration> {
         let start = Instant::now();
         let bar = ProgressBar::new_spinner()
             .with_style(ProgressStyle::with_template("{spinner} healing: {msg} ({elapsed})")?);
@@ -166,7 +161,7 @@ impl Cluster {
     /// # Errors
     ///
     /// When this takes longer than [`SCRUBBED_WITHIN`].
-    pub(crate) fn wait_scrubbed(&self) -> anyhow::Result<()> {
+    pub fn wait_scrubbed(&self) -> anyhow::Result<()> {
         let start = Instant::now();
         while self.status()?["not_known"].as_array().is_none_or(|disks| !disks.is_empty()) {
             ensure!(start.elapsed() < SCRUBBED_WITHIN, "the first scrub does not end");
@@ -176,23 +171,23 @@ impl Cluster {
     }
 
     /// User and system CPU time of all the cluster's daemons so far.
-    pub(crate) fn cpu_seconds(&self) -> f64 {
+    pub fn cpu_seconds(&self) -> f64 {
         self.daemons().into_values().filter_map(procfs::cpu_seconds).sum()
     }
 
     /// The processes of all daemons.
-    pub(crate) fn pids(&self) -> Vec<u32> {
+    pub fn pids(&self) -> Vec<u32> {
         self.daemons().into_values().collect()
     }
 
     /// The bytes that the running storage nodes have read from and written to devices so far.
-    pub(crate) fn node_io(&self) -> Io {
+    pub fn node_io(&self) -> Io {
         let nodes = self.daemons().into_iter().filter(|(name, _)| name.starts_with("node-"));
         Io(nodes.filter_map(|(_, pid)| Some((pid, procfs::io_bytes(pid)?))).collect())
     }
 
     /// Names and process ids of the running daemons.
-    pub(crate) fn daemons(&self) -> BTreeMap<String, u32> {
+    pub fn daemons(&self) -> BTreeMap<String, u32> {
         let homes = fs::read_dir(&self.dir).into_iter().flatten().flatten();
         let daemon = |home: fs::DirEntry| {
             let text = fs::read_to_string(home.path().join("pid")).ok()?;
@@ -208,7 +203,7 @@ impl Cluster {
 /// # Errors
 ///
 /// When the launcher cannot be built, or fails.
-pub(crate) fn configure(dir: &Path, name: &str, settings: &str) -> anyhow::Result<()> {
+pub fn configure(dir: &Path, name: &str, settings: &str) -> anyhow::Result<()> {
     launcher(dir, &["set", name, settings])
 }
 
@@ -217,7 +212,7 @@ pub(crate) fn configure(dir: &Path, name: &str, settings: &str) -> anyhow::Resul
 /// # Errors
 ///
 /// As [`configure`].
-pub(crate) fn limit_disks(dir: &Path, mebibytes: u64) -> anyhow::Result<()> {
+pub fn limit_disks(dir: &Path, mebibytes: u64) -> anyhow::Result<()> {
     configure(dir, "nodes", &format!("node.disk.capacity = '{mebibytes}MiB'"))
 }
 
@@ -226,7 +221,7 @@ pub(crate) fn limit_disks(dir: &Path, mebibytes: u64) -> anyhow::Result<()> {
 /// # Errors
 ///
 /// As [`configure`].
-pub(crate) fn add_node(dir: &Path, id: u32) -> anyhow::Result<()> {
+pub fn add_node(dir: &Path, id: u32) -> anyhow::Result<()> {
     launcher(dir, &["add", "twin", &id.to_string(), &format!("rack-{id}")])
 }
 
@@ -244,11 +239,11 @@ fn command_in(namespace: Option<&str>, program: &Path) -> Command {
 }
 
 /// The bytes that some processes have read and written.
-pub(crate) struct Io(BTreeMap<u32, (u64, u64)>);
+pub struct Io(BTreeMap<u32, (u64, u64)>);
 
 impl Io {
     /// The bytes read and written since `before`, by processes that are still running.
-    pub(crate) fn since(&self, before: &Self) -> (u64, u64) {
+    pub fn since(&self, before: &Self) -> (u64, u64) {
         let since = |(pid, (read, written)): (&u32, &(u64, u64))| {
             let (read_before, written_before) = before.0.get(pid)?;
             Some((read.saturating_sub(*read_before), written.saturating_sub(*written_before)))

@@ -5,12 +5,12 @@ use std::fs;
 use std::path::PathBuf;
 
 /// The directory `name` in the cache, which can be deleted at any time. `None` if the user has no writable home directory.
-pub(crate) fn dir(name: &str) -> Option<PathBuf> {
+pub fn dir(name: &str) -> Option<PathBuf> {
     standard_dir("XDG_CACHE_HOME", ".cache", name)
 }
 
 /// Like [`dir`], for files that no command can make again.
-pub(crate) fn lasting_dir(name: &str) -> Option<PathBuf> {
+pub fn lasting_dir(name: &str) -> Option<PathBuf> {
     standard_dir("XDG_STATE_HOME", ".local/state", name)
 }
 

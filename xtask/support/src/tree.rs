@@ -12,9 +12,9 @@ use crate::run;
 
 /// The files of a directory tree.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Tree {
+pub struct Tree {
     /// Paths relative to the tree's root, with their sizes.
-    pub(crate) files: Vec<(PathBuf, u64)>,
+    pub files: Vec<(PathBuf, u64)>,
 }
 
 impl Tree {
@@ -23,7 +23,7 @@ impl Tree {
     /// # Errors
     ///
     /// When a directory cannot be read.
-    pub(crate) fn of(root: &Path) -> anyhow::Result<Self> {
+    pub fn of(root: &Path) -> anyhow::Result<Self> {
         let mut tree = Self::default();
         let mut open = vec![root.to_owned()];
         while let Some(dir) = open.pop() {
@@ -43,13 +43,13 @@ impl Tree {
     }
 
     /// The total size of all files.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.files.iter().map(|(_, size)| size).sum()
     }
 
     /// A selection of this tree's files: `count` files from the whole tree, and then the largest files of at most half
     /// of `bytes`, until the total size reaches `bytes`.
-    pub(crate) fn mix(&self, count: usize, bytes: u64) -> Self {
+    pub fn mix(&self, count: usize, bytes: u64) -> Self {
         let step = (self.files.len() / count.max(1)).max(1);
         let mut chosen: BTreeSet<usize> = (0..self.files.len()).step_by(step).take(count).collect();
         let mut sum: u64 = chosen.iter().map(|i| self.files[*i].1).sum();
@@ -67,7 +67,7 @@ impl Tree {
     }
 
     /// Every `n`th file, and all other files.
-    pub(crate) fn split(&self, n: usize) -> (Self, Self) {
+    pub fn split(&self, n: usize) -> (Self, Self) {
         let (mut nth, mut others) = (Self::default(), Self::default());
         for (i, file) in self.files.iter().enumerate() {
             let part = if i % n == n - 1 { &mut nth } else { &mut others };
@@ -81,7 +81,7 @@ impl Tree {
     /// # Errors
     ///
     /// When a file cannot be copied.
-    pub(crate) fn copy(&self, root: &Path, to: &Path) -> anyhow::Result<()> {
+    pub fn copy(&self, root: &Path, to: &Path) -> anyhow::Result<()> {
         for (path, _) in &self.files {
             let target = to.join(path);
             fs::create_dir_all(target.parent().unwrap_or(to))?;
@@ -98,7 +98,7 @@ impl Tree {
     /// # Errors
     ///
     /// The first difference.
-    pub(crate) fn compare(&self, root: &Path, copy: &Path) -> anyhow::Result<()> {
+    pub fn compare(&self, root: &Path, copy: &Path) -> anyhow::Result<()> {
         let found = Self::of(copy)?;
         if found.files.len() != self.files.len() {
             bail!("{} files came back of {}", found.files.len(), self.files.len());
@@ -143,7 +143,7 @@ fn fill(file: &mut File, buffer: &mut [u8]) -> anyhow::Result<usize> {
 /// # Errors
 ///
 /// When the directory cannot be removed.
-pub(crate) fn clear(dir: &Path) -> anyhow::Result<()> {
+pub fn clear(dir: &Path) -> anyhow::Result<()> {
     if dir.exists() {
         fs::remove_dir_all(dir).with_context(|| format!("cannot remove {}", dir.display()))?;
     }
@@ -155,7 +155,7 @@ pub(crate) fn clear(dir: &Path) -> anyhow::Result<()> {
 /// # Errors
 ///
 /// When rustc does not report its directory.
-pub(crate) fn toolchain() -> anyhow::Result<PathBuf> {
+pub fn toolchain() -> anyhow::Result<PathBuf> {
     Ok(run::output(Command::new("rustc").args(["--print", "sysroot"]))?.trim().into())
 }
 
@@ -164,7 +164,7 @@ pub(crate) fn toolchain() -> anyhow::Result<PathBuf> {
 /// # Errors
 ///
 /// When git fails.
-pub(crate) fn files_of_checkout() -> anyhow::Result<Vec<PathBuf>> {
+pub fn files_of_checkout() -> anyhow::Result<Vec<PathBuf>> {
     let files = run::output(&mut run::words("git ls-files -z --cached --others --exclude-standard"))?;
     Ok(files.split('\0').map(PathBuf::from).filter(|file| file.is_file()).collect())
 }
@@ -174,7 +174,7 @@ pub(crate) fn files_of_checkout() -> anyhow::Result<Vec<PathBuf>> {
 /// # Errors
 ///
 /// When git fails, or a file cannot be copied.
-pub(crate) fn copy_checkout(copy: &Path) -> anyhow::Result<()> {
+pub fn copy_checkout(copy: &Path) -> anyhow::Result<()> {
     clear(copy)?;
     for file in &files_of_checkout()? {
         let to = copy.join(file);
@@ -191,7 +191,7 @@ pub(crate) fn copy_checkout(copy: &Path) -> anyhow::Result<()> {
 /// # Errors
 ///
 /// When a file cannot be read, copied or removed.
-pub(crate) fn mirror(from: &Path, to: &Path) -> anyhow::Result<()> {
+pub fn mirror(from: &Path, to: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(to)?;
     for (file, _) in Tree::of(to)?.files {
         if !from.join(&file).is_file() {

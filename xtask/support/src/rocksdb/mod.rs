@@ -10,7 +10,7 @@
 //! Cargo ignores `PATH` when it decides what to compile again. So `cargo build` without xtask can use the results of
 //! xtask, and vice versa.
 
-pub(crate) mod compiler;
+pub mod compiler;
 mod parts;
 mod prebuilt;
 mod store;
@@ -38,7 +38,7 @@ const LOOK: Duration = Duration::from_millis(100);
 /// # Errors
 ///
 /// When cargo cannot be started.
-pub(crate) fn run(cargo: &mut Command) -> anyhow::Result<std::process::ExitStatus> {
+pub fn run(cargo: &mut Command) -> anyhow::Result<std::process::ExitStatus> {
     lend_compiler(cargo);
     let mut progress = store::progress().and_then(|path| Progress::from_now(&path).ok());
     let name = cargo.get_program().to_string_lossy().into_owned();
@@ -56,7 +56,7 @@ pub(crate) fn run(cargo: &mut Command) -> anyhow::Result<std::process::ExitStatu
 }
 
 /// Makes this program the C++ compiler of a command.
-pub(crate) fn lend_compiler(cargo: &mut Command) {
+pub fn lend_compiler(cargo: &mut Command) {
     // The copy is installed only once, because a build may replace the running program.
     static PATH: OnceLock<Option<OsString>> = OnceLock::new();
     if let Some(path) = PATH.get_or_init(|| install().ok()) {

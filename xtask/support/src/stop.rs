@@ -8,7 +8,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// A flag that ends all running processes. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Stop(Arc<Flags>);
+pub struct Stop(Arc<Flags>);
 
 #[derive(Debug, Default)]
 struct Flags {
@@ -22,7 +22,7 @@ impl Stop {
     /// # Errors
     ///
     /// When the signal handlers cannot be installed.
-    pub(crate) fn on_signals() -> anyhow::Result<Self> {
+    pub fn on_signals() -> anyhow::Result<Self> {
         let stop = Self::default();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (mut interrupt, mut terminate) = {
@@ -48,30 +48,30 @@ impl Stop {
     }
 
     /// Ends all runs, and prevents new ones.
-    pub(crate) fn interrupt(&self) {
+    pub fn interrupt(&self) {
         self.0.interrupted.store(true, Ordering::Relaxed);
     }
 
     /// Returns true if the user has asked to end.
-    pub(crate) fn is_interrupted(&self) -> bool {
+    pub fn is_interrupted(&self) -> bool {
         self.0.interrupted.load(Ordering::Relaxed)
     }
 
     /// Ends what is running until [`Stop::resume`].
-    pub(crate) fn halt(&self) {
+    pub fn halt(&self) {
         self.0.halted.store(true, Ordering::Relaxed);
     }
 
     /// Allows new runs again after [`Stop::halt`].
-    pub(crate) fn resume(&self) {
+    pub fn resume(&self) {
         self.0.halted.store(false, Ordering::Relaxed);
     }
 
     /// Returns true if running processes should end.
-    pub(crate) fn is_asked(&self) -> bool {
+    pub fn is_asked(&self) -> bool {
         self.is_interrupted() || self.0.halted.load(Ordering::Relaxed)
     }
 }
 
 /// The usual exit status after Ctrl-C.
-pub(crate) const INTERRUPTED: u8 = 130;
+pub const INTERRUPTED: u8 = 130;
