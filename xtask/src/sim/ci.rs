@@ -6,6 +6,7 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
+use simreport::Kind;
 use support::stop::INTERRUPTED;
 
 use super::campaign::{Campaign, Outcome};
@@ -14,7 +15,6 @@ use super::commit::Commit;
 use super::hunt::{self, SEEDS_MAX, Until};
 use super::pool::{self, Work};
 use super::program::{Program, Run};
-use super::report::Kind;
 use super::seeds::Seeds;
 
 /// The first seed of each step.

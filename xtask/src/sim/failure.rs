@@ -5,10 +5,10 @@ use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
+use simreport::{Finding, Kind};
 
 use super::commit::Commit;
 use super::program::{Program, Run};
-use super::report::{Finding, Kind};
 
 /// Lines of the story are truncated to this number of characters.
 const LINE_MAX: usize = 300;

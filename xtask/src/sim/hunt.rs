@@ -135,7 +135,7 @@ impl Work for Hunt {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::report::Report;
+    use simreport::Report;
 
     /// Searches for a bug that seeds 3 and 5 find. Seed 2 exceeds the time limit.
     fn search(recipe: &str, seeds: Range<u64>, until: Until) -> Bug {

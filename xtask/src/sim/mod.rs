@@ -3,7 +3,7 @@
 //! Each seed runs in its own process, with as many processes at a time as there are cores. The crate `sim` defines the
 //! meaning of a seed. This module chooses the seeds, and reports the results.
 //!
-//! [`case`] contains the options for one process, [`program`] and [`process`] run it, [`report`] is its result, and
+//! [`case`] contains the options for one process, [`program`] and [`process`] run it, [`simreport`] is its result, and
 //! [`pool`] runs many. Based on these, there is a file for each task of a developer: [`mod@campaign`], [`replay`],
 //! [`mod@search`], [`shrink`] (with its algorithm in [`minimize`]), [`plants`] (with [`hunt`]), and [`mod@ci`].
 
@@ -20,7 +20,6 @@ pub(crate) mod process;
 pub(crate) mod program;
 pub(crate) mod progress;
 mod replay;
-mod report;
 mod search;
 mod seeds;
 mod shrink;

@@ -7,12 +7,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use simreport::Report;
 use support::stop::Stop;
 use support::{packages, run};
 
 use super::case::Case;
 use super::process::{self, Ended};
-use super::report::Report;
 
 /// SIGINT, which a terminal sends to all processes of a command.
 const SIGINT: i32 = 2;

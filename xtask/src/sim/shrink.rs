@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use indicatif::{ProgressBar, ProgressStyle};
+use simreport::Kind;
 
 use super::case::Case;
 use super::commit::Commit;
 use super::failure::Failure;
 use super::minimize::{Facts, Oracle, minimize};
 use super::program::{Program, Run};
-use super::report::Kind;
 
 /// The oracle that runs the simulator.
 struct Simulator<'a> {

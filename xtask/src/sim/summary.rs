@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use comfy_table::{Table, presets};
 use serde::Serialize;
+use simreport::{Kind, refused};
 use support::table;
 
 use super::program::Run;
-use super::report::{Kind, refused};
 
 /// The totals of all runs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -171,7 +171,7 @@ pub(crate) fn ratio(whole: f64, part: f64) -> f64 {
 mod tests {
     use super::*;
     use crate::sim::case::Case;
-    use crate::sim::report::{Finding, Report};
+    use simreport::{Finding, Report};
 
     fn run(seed: u64, kind: Option<Kind>) -> Run {
         let finding = |kind| Finding { kind, checker: "c".into(), text: String::new(), at_ms: 0 };

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The severity of a broken promise, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Kind {
+pub enum Kind {
     /// Data were lost or wrong, or a promise about them was broken.
     Correctness,
     /// An operation or a repair did not end in time.
@@ -19,7 +19,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// The exit status for this severity.
-    pub(crate) fn exit_status(self) -> u8 {
+    pub fn exit_status(self) -> u8 {
         match self {
             Self::Crash => 101,
             Self::Liveness => 3,
@@ -40,64 +40,64 @@ impl fmt::Display for Kind {
 
 /// A broken promise.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub(crate) struct Finding {
+pub struct Finding {
     /// The severity.
-    pub(crate) kind: Kind,
+    pub kind: Kind,
     /// The name of the checker.
-    pub(crate) checker: String,
+    pub checker: String,
     /// A description of the violation.
-    pub(crate) text: String,
+    pub text: String,
     /// The virtual time in milliseconds.
-    pub(crate) at_ms: u64,
+    pub at_ms: u64,
 }
 
 /// The report of a run. Fields that another version of the simulator does not print are zero.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub(crate) struct Report {
+pub struct Report {
     /// The seed.
-    pub(crate) seed: u64,
+    pub seed: u64,
     /// The findings, the worst first. Empty if all promises were kept.
-    pub(crate) findings: Vec<Finding>,
+    pub findings: Vec<Finding>,
     /// A hash of all events.
-    pub(crate) trace_hash: String,
+    pub trace_hash: String,
     /// Number of events.
-    pub(crate) events: u64,
+    pub events: u64,
     /// Duration in virtual time, in milliseconds.
-    pub(crate) simulated_ms: u64,
+    pub simulated_ms: u64,
     /// Number of client operations.
-    pub(crate) operations: u64,
+    pub operations: u64,
     /// Number of acknowledged client operations.
-    pub(crate) acknowledged: u64,
+    pub acknowledged: u64,
     /// Number of faults by class. Refused faults are counted separately, under the class and "refused".
-    pub(crate) faults: BTreeMap<String, u64>,
+    pub faults: BTreeMap<String, u64>,
     /// The features of the plan.
-    pub(crate) features: Vec<String>,
+    pub features: Vec<String>,
     /// Each feature that has worked, with the features and faults that it has met on the same data.
-    pub(crate) crossed: Vec<[String; 2]>,
+    pub crossed: Vec<[String; 2]>,
     /// Number of uses of each excuse.
-    pub(crate) excuses: BTreeMap<String, u64>,
+    pub excuses: BTreeMap<String, u64>,
     /// Number of occurrences of each rare situation.
-    pub(crate) probes: BTreeMap<String, u64>,
+    pub probes: BTreeMap<String, u64>,
     /// Number of messages.
-    pub(crate) messages: u64,
+    pub messages: u64,
 }
 
 impl Report {
     /// A report for a run that did not print one.
-    pub(crate) fn crashed(seed: u64, checker: &str, text: String) -> Self {
+    pub fn crashed(seed: u64, checker: &str, text: String) -> Self {
         let finding = Finding { kind: Kind::Crash, checker: checker.to_owned(), text, at_ms: 0 };
         Self { seed, findings: vec![finding], ..Self::default() }
     }
 
     /// The worst finding.
-    pub(crate) fn worst(&self) -> Option<&Finding> {
+    pub fn worst(&self) -> Option<&Finding> {
         self.findings.first()
     }
 }
 
 /// The class whose refusals are counted under this name.
-pub(crate) fn refused(name: &str) -> Option<&str> {
+pub fn refused(name: &str) -> Option<&str> {
     name.strip_suffix(" refused")
 }
 
