@@ -13,7 +13,6 @@ use prerequisites::RELEASED_DIRECTORY;
 use support::{packages, run, tree};
 
 use crate::release::folder;
-use crate::sim;
 
 /// Names the bug that is switched on.
 const SWITCH: &str = "CADOLE_PLANT";
@@ -85,7 +84,7 @@ pub(crate) fn run(arguments: &[OsString]) -> anyhow::Result<ExitCode> {
 pub(crate) fn plants() -> anyhow::Result<()> {
     let mut missed = Vec::new();
     for plant in &PLANTS {
-        let is_found = plant.prepare(&sim::fresh_seed()?.to_string())?.status()?.success();
+        let is_found = plant.prepare(&simdriver::fresh_seed()?.to_string())?.status()?.success();
         println!("{}: {}", plant.name, if is_found { "found" } else { "NOT FOUND" });
         missed.extend((!is_found).then_some(plant.name));
     }

@@ -11,7 +11,6 @@ mod mutants;
 mod nightly;
 mod release;
 mod s3_tests;
-mod sim;
 mod test;
 
 use std::path::Path;
@@ -62,7 +61,7 @@ enum Command {
     /// Run the slow tests as jobs of under ten minutes, beginning with those whose last pass is the oldest.
     Nightly(nightly::Arguments),
     /// Run whole clusters under faults in the simulator. The default is one minute of fresh seeds.
-    Sim(Box<sim::Arguments>),
+    Sim(Box<simdriver::Arguments>),
     /// Run a cluster of the real programs under a seeded schedule of faults. `--help` has the options.
     #[command(disable_help_flag = true)]
     Chaos {
@@ -107,7 +106,7 @@ fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Check(arguments) => in_workspace(|_| test::check::run(&arguments))?,
         Command::Test(arguments) => in_workspace(|here| test::run(&arguments, here))?,
         Command::Nightly(arguments) => in_workspace(|_| nightly::run(&arguments))?,
-        Command::Sim(arguments) => return sim::run(&arguments),
+        Command::Sim(arguments) => return simdriver::run(&arguments),
         // The parser would swallow a leading `--`.
         Command::Chaos { .. } => return chaos::run(&std::env::args_os().skip(2).collect::<Vec<_>>()),
         Command::ChaosPlants => chaos::plants()?,

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use simdriver::case::Case;
+use simdriver::process;
+use simdriver::program::Program;
 use support::run;
 
 use super::TIME_LIMIT;
 use super::planted::Planted;
 use super::programs;
-use crate::sim::case::Case;
-use crate::sim::process;
-use crate::sim::program::Program;
 
 /// The name that stands for a checker when a unit test fails.
 const UNIT_TESTS: &str = "unit tests";

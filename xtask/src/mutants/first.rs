@@ -3,14 +3,14 @@
 use std::fs;
 use std::path::Path;
 
+use simdriver::pool::{self, Work};
+use simdriver::program::Program;
+use simdriver::progress::Progress;
 use support::stop::Stop;
 use support::tree;
 
 use super::check::{Check, Ended};
 use super::planted::Planted;
-use crate::sim::pool::{self, Work};
-use crate::sim::program::Program;
-use crate::sim::progress::Progress;
 
 /// A process has reached the place.
 const REACHED: u8 = 1;

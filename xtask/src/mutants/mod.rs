@@ -15,11 +15,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use simdriver::{pool, program::Program};
 use support::packages;
 use support::run::cores;
 use support::stop::Stop;
 
-use crate::sim::{pool, program::Program};
 use check::Check;
 use first::FirstPass;
 use planted::Planted;

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
+use simdriver::pool::Work;
+use simdriver::program::Program;
+use simdriver::progress::Progress;
 use support::stop::Stop;
 
 use super::Arguments;
 use super::first::{FirstPass, Passed};
 use super::planted::{Planted, PlantedFault};
-use crate::sim::pool::Work;
-use crate::sim::program::Program;
-use crate::sim::progress::Progress;
 
 /// A fault that is to be tried.
 #[derive(Debug)]

@@ -17,7 +17,6 @@ use clap::{Args, value_parser};
 use rustix::process::{Signal, kill_process};
 use support::{cache, procfs, run};
 
-use crate::sim;
 use failures::{Failure, Failures};
 use jobs::{Job, Seeding};
 use records::Records;
@@ -77,7 +76,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         if began.elapsed().as_secs() + night.records.read(&job.name).expected_s() > budget.as_secs() {
             continue;
         }
-        let seed = arguments.seed.map_or_else(sim::fresh_seed, Ok)?;
+        let seed = arguments.seed.map_or_else(simdriver::fresh_seed, Ok)?;
         let outcome = night.perform(job, seed)?;
         if outcome == Outcome::Passed {
             passed += 1;
@@ -166,7 +165,7 @@ impl Night {
         let mut seeds = match job.seeding {
             Seeding::None => return Ok(BTreeSet::new()),
             Seeding::Run => BTreeSet::new(),
-            Seeding::Campaign => sim::failed_seeds_in_log(&output),
+            Seeding::Campaign => simdriver::failed_seeds_in_log(&output),
         };
         if seeds.is_empty() {
             seeds.insert(first_seed);

@@ -21,7 +21,7 @@ pub(crate) const DID_NOT_END: &str = "did not end";
 
 /// The simulator's program and its settings.
 #[derive(Clone, Debug)]
-pub(crate) struct Program {
+pub struct Program {
     path: PathBuf,
     limit: Duration,
     stop: Stop,
@@ -30,28 +30,28 @@ pub(crate) struct Program {
 
 /// A completed run.
 #[derive(Clone, Debug)]
-pub(crate) struct Run {
+pub struct Run {
     /// The options of the run.
-    pub(crate) case: Case,
+    pub case: Case,
     /// The report of the run.
-    pub(crate) report: Report,
+    pub report: Report,
     /// The report as printed by the simulator. Empty if there was none.
-    pub(crate) printed: String,
+    pub printed: String,
     /// The last lines of the trace, without frequent events; empty if the run had no trace.
-    pub(crate) story: Vec<String>,
+    pub story: Vec<String>,
     /// The faults by number. Empty if the run had no trace.
-    pub(crate) faults: BTreeMap<u64, Fault>,
+    pub faults: BTreeMap<u64, Fault>,
     /// Real time.
-    pub(crate) took: Duration,
+    pub took: Duration,
 }
 
 /// A fault in the trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Fault {
+pub struct Fault {
     /// Its class.
-    pub(crate) class: String,
+    pub class: String,
     /// True if the fault struck: there was a target, and the fault was within the limits.
-    pub(crate) struck: bool,
+    pub struck: bool,
 }
 
 impl Program {
@@ -66,19 +66,19 @@ impl Program {
     }
 
     /// Uses the existing program at `path`.
-    pub(crate) fn of(path: &Path, limit: Duration, stop: &Stop) -> Self {
+    pub fn of(path: &Path, limit: Duration, stop: &Stop) -> Self {
         Self { path: path.to_owned(), limit, stop: stop.clone(), variables: Vec::new() }
     }
 
     /// Adds an environment variable.
-    pub(crate) fn with(&self, name: &str, value: &str) -> Self {
+    pub fn with(&self, name: &str, value: &str) -> Self {
         let mut program = self.clone();
         program.variables.push((name.to_owned(), value.to_owned()));
         program
     }
 
     /// The flag that ends the simulator's processes early.
-    pub(crate) fn stop(&self) -> &Stop {
+    pub fn stop(&self) -> &Stop {
         &self.stop
     }
 
@@ -94,7 +94,7 @@ impl Program {
     /// # Errors
     ///
     /// When the simulator cannot be started or does not accept the case.
-    pub(crate) fn run(&self, case: &Case) -> anyhow::Result<Option<Run>> {
+    pub fn run(&self, case: &Case) -> anyhow::Result<Option<Run>> {
         self.run_with(case, &[])
     }
 

@@ -7,7 +7,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use super::summary::{Summary, ratio};
 
 /// A bar that shows the number of seeds or, if that is unlimited, the time.
-pub(crate) struct Progress {
+pub struct Progress {
     bar: ProgressBar,
     began: Instant,
     /// True if the bar shows time.
@@ -20,7 +20,7 @@ impl Progress {
     /// # Errors
     ///
     /// When a template of the bar is invalid.
-    pub(crate) fn new(name: &str, seeds: Option<u64>, time: Option<Duration>) -> anyhow::Result<Self> {
+    pub fn new(name: &str, seeds: Option<u64>, time: Option<Duration>) -> anyhow::Result<Self> {
         let length = seeds.or(time.map(|time| time.as_secs()));
         let bar = length.map_or_else(ProgressBar::no_length, ProgressBar::new);
         let template = if length.is_some() {
@@ -50,13 +50,13 @@ impl Progress {
     }
 
     /// Sets the position and the message of the bar.
-    pub(crate) fn note(&self, position: usize, message: String) {
+    pub fn note(&self, position: usize, message: String) {
         self.bar.set_position(u64::try_from(position).unwrap_or(u64::MAX));
         self.bar.set_message(message);
     }
 
     /// Prints a line above the bar, or without a bar if there is no terminal.
-    pub(crate) fn say(&self, line: &str) {
+    pub fn say(&self, line: &str) {
         self.bar.suspend(|| eprintln!("{line}"));
     }
 

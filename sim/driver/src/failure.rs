@@ -77,7 +77,7 @@ pub(crate) fn in_a_line(seed: u64, finding: &Finding) -> String {
 
 /// The seeds of the lines of [`in_a_line`] in the output of a campaign. A campaign prints them at once, so even one that was
 /// killed has them.
-pub(crate) fn seeds_in_log(log: &str) -> BTreeSet<u64> {
+pub fn seeds_in_log(log: &str) -> BTreeSet<u64> {
     log.lines().filter_map(|line| line.strip_prefix("seed ")?.split_once(": ")?.0.parse().ok()).collect()
 }
 

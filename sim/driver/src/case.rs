@@ -4,27 +4,27 @@ use std::fmt::Write as _;
 
 /// One run: a seed, and the changes to its plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Case {
+pub struct Case {
     /// The seed.
-    pub(crate) seed: u64,
+    pub seed: u64,
     /// Faults may destroy more than the promises cover.
-    pub(crate) beyond: bool,
+    pub beyond: bool,
     /// Changed random streams, in the format of `cadole-sim run --vary`.
-    pub(crate) vary: Vec<String>,
+    pub vary: Vec<String>,
     /// The name of a planted bug.
-    pub(crate) plant: Option<String>,
+    pub plant: Option<String>,
     /// The kind of run, in the format of `cadole-sim run --recipe`.
-    pub(crate) recipe: Option<String>,
+    pub recipe: Option<String>,
     /// Features and classes of faults that are enabled, whatever the seed says.
-    pub(crate) with: Vec<String>,
+    pub with: Vec<String>,
     /// Features and classes of faults that are disabled.
-    pub(crate) without: Vec<String>,
+    pub without: Vec<String>,
     /// Numbers of faults that are skipped.
-    pub(crate) skip: Vec<u64>,
+    pub skip: Vec<u64>,
     /// Faults after this number are skipped.
-    pub(crate) faults: Option<u64>,
+    pub faults: Option<u64>,
     /// The most operations of clients.
-    pub(crate) operations: Option<u64>,
+    pub operations: Option<u64>,
 }
 
 /// In a campaign, faults may exceed the promises in all seeds with this last digit.
@@ -33,7 +33,7 @@ const BEYOND_DIGIT: u64 = 9;
 impl Case {
     /// The case for a seed of a campaign. In one of ten seeds, faults may exceed the promises, depending only on the
     /// seed.
-    pub(crate) fn of_campaign(seed: u64) -> Self {
+    pub fn of_campaign(seed: u64) -> Self {
         Self { seed, beyond: seed % 10 == BEYOND_DIGIT, ..Self::default() }
     }
 

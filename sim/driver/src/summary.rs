@@ -170,7 +170,7 @@ pub(crate) fn ratio(whole: f64, part: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::case::Case;
+    use crate::case::Case;
     use simreport::{Finding, Report};
 
     fn run(seed: u64, kind: Option<Kind>) -> Run {

@@ -69,7 +69,7 @@ impl Iterator for Seeds {
 /// # Errors
 ///
 /// When the system provides no random numbers.
-pub(crate) fn fresh() -> anyhow::Result<u64> {
+pub fn fresh() -> anyhow::Result<u64> {
     let mut bytes = [0; 8];
     let got = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());
     got.context("the system gives no random numbers: name the seeds with --seeds A..B")?;

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The source of work and the receiver of its results. Called by one worker at a time.
-pub(crate) trait Work: Send {
+pub trait Work: Send {
     /// A unit of work.
     type Task: Send;
     /// The result of a task.
@@ -22,7 +22,7 @@ pub(crate) trait Work: Send {
 /// # Errors
 ///
 /// The first error of `perform`. Running tasks are completed before.
-pub(crate) fn run<W, P>(jobs: usize, work: &mut W, perform: &P) -> anyhow::Result<()>
+pub fn run<W, P>(jobs: usize, work: &mut W, perform: &P) -> anyhow::Result<()>
 where
     W: Work,
     P: Fn(&W::Task) -> anyhow::Result<Option<W::Done>> + Sync,

@@ -15,19 +15,19 @@ pub(crate) const LINES_KEPT: usize = 40;
 
 /// A process that has ended.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub struct Ended {
     /// The exit status.
-    pub(crate) status: ExitStatus,
+    pub status: ExitStatus,
     /// The process was killed because it exceeded its time limit.
-    pub(crate) overdue: bool,
+    pub overdue: bool,
     /// The process was killed because the user or the campaign has stopped all runs.
-    pub(crate) stopped: bool,
+    pub stopped: bool,
     /// The last lines of standard output, one more than [`LINES_KEPT`].
-    pub(crate) lines: VecDeque<String>,
+    pub lines: VecDeque<String>,
     /// The last lines of standard error.
-    pub(crate) errors: VecDeque<String>,
+    pub errors: VecDeque<String>,
     /// Real time.
-    pub(crate) took: Duration,
+    pub took: Duration,
 }
 
 /// Runs `command` for at most `limit`. `heed` gets each line of its standard output, and returns whether to keep the
@@ -36,7 +36,7 @@ pub(crate) struct Ended {
 /// # Errors
 ///
 /// When the process cannot be started or observed.
-pub(crate) fn run(
+pub fn run(
     command: &mut Command,
     limit: Duration,
     stop: &Stop,

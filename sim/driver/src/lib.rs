@@ -7,18 +7,21 @@
 //! [`pool`] runs many. Based on these, there is a file for each task of a developer: [`mod@campaign`], [`replay`],
 //! [`mod@search`], [`shrink`] (with its algorithm in [`minimize`]), [`plants`] (with [`hunt`]), and [`mod@ci`].
 
+// Part of a command-line tool: it runs processes and reads files and clocks.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod campaign;
-pub(crate) mod case;
+pub mod case;
 mod ci;
 mod commit;
 mod failure;
 mod hunt;
 mod minimize;
 mod plants;
-pub(crate) mod pool;
-pub(crate) mod process;
-pub(crate) mod program;
-pub(crate) mod progress;
+pub mod pool;
+pub mod process;
+pub mod program;
+pub mod progress;
 mod replay;
 mod search;
 mod seeds;
@@ -40,8 +43,8 @@ use hunt::Until;
 use program::Program;
 use seeds::{SeedRange, Seeds};
 
-pub(crate) use failure::seeds_in_log as failed_seeds_in_log;
-pub(crate) use seeds::fresh as fresh_seed;
+pub use failure::seeds_in_log as failed_seeds_in_log;
+pub use seeds::fresh as fresh_seed;
 
 /// The default duration of a campaign.
 const CAMPAIGN: Duration = Duration::from_secs(60);
@@ -56,7 +59,7 @@ heal; 101 when a process ended by a bug; the worst of all seeds, in this order. 
 failed, 2 when it was not understood, 130 after Ctrl-C.
 
 In a campaign, seeds that end in 9 go beyond what the promises cover.")]
-pub(crate) struct Arguments {
+pub struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
     /// Continues after the first failure.
@@ -239,7 +242,7 @@ fn minutes(text: &str) -> Result<Duration, String> {
 /// # Errors
 ///
 /// When the simulator cannot be built or started, or does not accept its arguments.
-pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let program = arguments.driving.program()?;
     let jobs = arguments.driving.jobs();
     if let Some(Command::Ci) = arguments.command {
