@@ -3,7 +3,6 @@
 // A command-line tool: it runs processes and reads files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
-mod bench;
 mod chaos;
 mod deb;
 mod demo;
@@ -75,7 +74,7 @@ enum Command {
     /// Generate the Rust code of the messages after a change of `proto/schema`.
     Messages,
     /// Run a measurement.
-    Bench(bench::Arguments),
+    Bench(benchdriver::Arguments),
     /// Run Ceph's S3 test suite against a gateway, and compare the results with the known ones.
     S3Tests(s3_tests::Arguments),
     /// Install missing Debian packages.
@@ -112,7 +111,7 @@ fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::ChaosPlants => chaos::plants()?,
         Command::Mutants(arguments) => return mutants::run(&arguments),
         Command::Messages => run::cargo(&["run", "--package", "cadole-messages"], &[])?,
-        Command::Bench(arguments) => bench::run(&arguments)?,
+        Command::Bench(arguments) => benchdriver::run(&arguments)?,
         Command::S3Tests(arguments) => return s3_tests::run(&arguments),
         Command::Packages => packages::ensure()?,
     }

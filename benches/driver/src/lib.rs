@@ -1,5 +1,8 @@
 //! `cargo xtask bench` runs measurements, and prints the hardware on which they ran.
 
+// Part of a command-line tool: it runs processes and reads files and clocks.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod ceph;
 mod cluster;
 mod codec;
@@ -29,8 +32,9 @@ use support::{packages, procfs, run, tree};
 
 use load::Load;
 
+/// The arguments of `cargo xtask bench`.
 #[derive(Debug, Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Measure the programs as operators install them. The first time, this compiles everything again.
     #[arg(long, global = true)]
     release: bool,
@@ -119,7 +123,12 @@ enum Command {
     Store(store::Arguments),
 }
 
-pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
+/// Builds the programs of a measurement, and runs it in `.cadole/bench`.
+///
+/// # Errors
+///
+/// When a program cannot be built or installed, or the measurement fails.
+pub fn run(arguments: &Arguments) -> anyhow::Result<()> {
     packages::ensure_compilers()?;
     let dir = std::path::absolute(".cadole/bench")?;
     tree::clear(&dir)?;
