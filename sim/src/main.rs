@@ -14,7 +14,7 @@ use sim::world::fault_class::FaultClass;
 use sim::world::logs::PLANTED_PANIC;
 use sim::world::probes;
 use sim::world::recipe::{Recipe, SETTINGS};
-use sim::world::verdict::{Finding, Kind, Report};
+use sim::world::verdict::{Kind, Report};
 use sim::{checkers, plants};
 use simhost::TraceOutput;
 
@@ -293,13 +293,7 @@ fn catch_panics() -> Arc<Mutex<String>> {
 
 fn crashed(options: &RunOptions, panic: &Mutex<String>) -> Report {
     let text = panic.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    let finding = Finding { kind: Kind::Crash, checker: "bug", text, at_ms: 0 };
-    Report {
-        seed: options.seed,
-        planted: options.plant.clone(),
-        findings: vec![finding],
-        ..Report::default()
-    }
+    Report { planted: options.plant.clone(), ..Report::crashed(options.seed, "bug", text) }
 }
 
 fn to_json(report: &Report) -> String {

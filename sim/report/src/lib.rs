@@ -1,9 +1,15 @@
 //! The report of a run, as `cadole-sim run --json` prints it.
+//!
+//! The simulator writes the report, and its front end in `sim/driver` reads it. The front end also runs simulators that were
+//! built from other commits, so it ignores unknown fields, and a field must keep its name and its type.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+/// The end of the names under which refused faults are counted.
+const REFUSED: &str = " refused";
 
 /// The severity of a broken promise, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -39,7 +45,7 @@ impl fmt::Display for Kind {
 }
 
 /// A broken promise.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     /// The severity.
     pub kind: Kind,
@@ -52,11 +58,13 @@ pub struct Finding {
 }
 
 /// The report of a run. Fields that another version of the simulator does not print are zero.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
     /// The seed.
     pub seed: u64,
+    /// The name of the planted bug, if one was enabled.
+    pub planted: Option<String>,
     /// The findings, the worst first. Empty if all promises were kept.
     pub findings: Vec<Finding>,
     /// A hash of all events.
@@ -69,7 +77,7 @@ pub struct Report {
     pub operations: u64,
     /// Number of acknowledged client operations.
     pub acknowledged: u64,
-    /// Number of faults by class. Refused faults are counted separately, under the class and "refused".
+    /// Number of faults by class. Refused faults are counted separately, under the name from [`refusals_of`].
     pub faults: BTreeMap<String, u64>,
     /// The features of the plan.
     pub features: Vec<String>,
@@ -79,12 +87,16 @@ pub struct Report {
     pub excuses: BTreeMap<String, u64>,
     /// Number of occurrences of each rare situation.
     pub probes: BTreeMap<String, u64>,
+    /// Number of task polls.
+    pub polls: u64,
     /// Number of messages.
     pub messages: u64,
+    /// The last events of a run with findings.
+    pub last_events: Vec<String>,
 }
 
 impl Report {
-    /// A report for a run that did not print one.
+    /// A report for a run that ended without one.
     pub fn crashed(seed: u64, checker: &str, text: String) -> Self {
         let finding = Finding { kind: Kind::Crash, checker: checker.to_owned(), text, at_ms: 0 };
         Self { seed, findings: vec![finding], ..Self::default() }
@@ -96,9 +108,14 @@ impl Report {
     }
 }
 
+/// The name under which the refused faults of a class are counted.
+pub fn refusals_of(class: impl fmt::Display) -> String {
+    format!("{class}{REFUSED}")
+}
+
 /// The class whose refusals are counted under this name.
 pub fn refused(name: &str) -> Option<&str> {
-    name.strip_suffix(" refused")
+    name.strip_suffix(REFUSED)
 }
 
 #[cfg(test)]

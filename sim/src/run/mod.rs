@@ -337,6 +337,8 @@ fn report(cluster: &Cluster, options: &RunOptions) -> Report {
     let findings = cluster.findings.all();
     let recorded = load::counts(cluster);
     let others = *lock(&cluster.other_operations);
+    let features = cluster.plan.faults.keys().filter(|it| it.is_feature());
+    let excuses = cluster.findings.excuses();
     Report {
         seed: options.seed,
         planted: options.plant.clone(),
@@ -347,9 +349,9 @@ fn report(cluster: &Cluster, options: &RunOptions) -> Report {
         simulated_ms: millis(world.now()),
         operations: recorded.0 + others.0,
         acknowledged: recorded.1 + others.1,
-        features: cluster.plan.faults.keys().filter(|it| it.is_feature()).map(|it| it.name()).collect(),
-        crossed: cluster.faults.crossed(),
-        excuses: cluster.findings.excuses(),
+        features: features.map(|it| it.name().to_owned()).collect(),
+        crossed: cluster.faults.crossed().into_iter().map(|pair| pair.map(str::to_owned)).collect(),
+        excuses: excuses.into_iter().map(|(name, uses)| (name.to_owned(), uses)).collect(),
         faults: cluster.faults.counts(),
         probes: probes::reached(world),
         polls: world.costs().polls,

@@ -125,7 +125,7 @@ impl FaultState {
 
     /// Counts a refusal by the fault budget.
     pub(crate) fn count_refusal(&self, class: FaultClass) {
-        *lock(&self.counts).entry(format!("{class} refused")).or_insert(0) += 1;
+        *lock(&self.counts).entry(simreport::refusals_of(class)).or_insert(0) += 1;
     }
 
     /// The number of faults of each class, and of refusals by the fault budget, by name.

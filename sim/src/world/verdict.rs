@@ -4,49 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use serde::Serialize;
 use simhost::World;
 
 use crate::world::excuse::{Excuse, NAMES};
 
+pub use simreport::{Finding, Kind, Report};
+
 /// The error describes a broken promise, or a call that has failed.
 pub type Checked<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
-
-/// The severity of a finding. Each has its own exit status.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Kind {
-    /// Data were lost or wrong, or a promise about them was broken.
-    Correctness,
-    /// An operation or a repair did not end in time.
-    Liveness,
-    /// A process ended because of a bug.
-    Crash,
-}
-
-impl Kind {
-    /// The exit status of the simulator.
-    pub fn exit_status(self) -> u8 {
-        match self {
-            Self::Crash => 101,
-            Self::Liveness => 3,
-            Self::Correctness => 4,
-        }
-    }
-}
-
-/// A broken promise.
-#[derive(Clone, Debug, Serialize)]
-pub struct Finding {
-    /// The severity.
-    pub kind: Kind,
-    /// The name of the checker in its table.
-    pub checker: &'static str,
-    /// A description of the violation.
-    pub text: String,
-    /// The virtual time in milliseconds.
-    pub at_ms: u64,
-}
 
 /// All findings of a run. The first one of the worst severity is reported.
 #[derive(Debug, Default)]
@@ -68,8 +33,9 @@ const KEPT: usize = 20;
 
 impl Findings {
     /// Records a broken promise. After a violation of correctness, the run stops.
-    pub fn report(&self, world: &World, kind: Kind, checker: &'static str, text: impl Into<String>) {
-        let finding = Finding { kind, checker, text: text.into(), at_ms: millis(world.now()) };
+    pub fn report(&self, world: &World, kind: Kind, checker: &str, text: impl Into<String>) {
+        let finding =
+            Finding { kind, checker: checker.to_owned(), text: text.into(), at_ms: millis(world.now()) };
         world.tell(None, || format!("BROKEN {checker}: {}", finding.text));
         let mut findings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if findings.len() < KEPT {
@@ -88,7 +54,7 @@ impl Findings {
 
     /// Adds the findings and the excuses of another site.
     pub(crate) fn merge(&self, world: &World, other: &Self) {
-        other.all().into_iter().for_each(|it| self.report(world, it.kind, it.checker, it.text));
+        other.all().into_iter().for_each(|it| self.report(world, it.kind, &it.checker, it.text));
         for (name, count) in other.excuses() {
             *simhost::lock(&self.1).entry(name).or_default() += count;
         }
@@ -115,41 +81,4 @@ impl Findings {
 /// Converts a duration to whole milliseconds.
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// The report of a run.
-#[derive(Clone, Debug, Default, Serialize)]
-pub struct Report {
-    /// The seed.
-    pub seed: u64,
-    /// The name of the planted bug, if one was enabled.
-    pub planted: Option<String>,
-    /// The findings, the worst first. Empty if all promises were kept.
-    pub findings: Vec<Finding>,
-    /// A hash of all events.
-    pub trace_hash: String,
-    /// Number of events.
-    pub events: u64,
-    /// Duration in virtual time, in milliseconds.
-    pub simulated_ms: u64,
-    /// Number of client operations.
-    pub operations: u64,
-    /// Number of acknowledged client operations.
-    pub acknowledged: u64,
-    /// Number of faults by class.
-    pub faults: BTreeMap<String, u64>,
-    /// The features of the plan.
-    pub features: Vec<&'static str>,
-    /// Each feature that has worked, with the features and faults that it has met on the same data.
-    pub crossed: Vec<[&'static str; 2]>,
-    /// Number of uses of each excuse.
-    pub excuses: BTreeMap<&'static str, u64>,
-    /// Number of occurrences of each rare situation.
-    pub probes: BTreeMap<String, u64>,
-    /// Number of task polls.
-    pub polls: u64,
-    /// Number of messages.
-    pub messages: u64,
-    /// The last events of a run with findings.
-    pub last_events: Vec<String>,
 }
