@@ -1,10 +1,9 @@
 //! Measures what a cluster and its machine do during an interval.
 
-use std::fs;
 use std::time::{Duration, Instant};
 
 use support::cluster::{Cluster, Io};
-use support::run;
+use support::{procfs, run};
 
 /// The counters at the begin of the interval.
 pub(super) struct Window {
@@ -31,7 +30,7 @@ impl Window {
         Self {
             at: Instant::now(),
             cpu_seconds: cluster.cpu_seconds(),
-            idle_seconds: idle_seconds(),
+            idle_seconds: procfs::idle_seconds(),
             io: cluster.node_io(),
         }
     }
@@ -44,17 +43,9 @@ impl Window {
         Spent {
             took,
             cpu_seconds: cluster.cpu_seconds() - self.cpu_seconds,
-            idle_share: (idle_seconds() - self.idle_seconds) / (took.as_secs_f64() * cores),
+            idle_share: (procfs::idle_seconds() - self.idle_seconds) / (took.as_secs_f64() * cores),
             read_bytes,
             written_bytes,
         }
     }
-}
-
-/// Idle time of all processors since the start of the machine, including the time spent waiting for disks. From
-/// `/proc/stat`, see proc(5), in ticks of 1/100 s.
-fn idle_seconds() -> f64 {
-    let text = fs::read_to_string("/proc/stat").unwrap_or_default();
-    let fields = text.lines().next().unwrap_or_default().split_whitespace().skip(4).take(2);
-    fields.filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / 100.0
 }

@@ -7,11 +7,12 @@
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::process;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use cadole_benches::counted::{Counted, Counts};
 use cadole_benches::shards::{formatted, name, payload, shard, shuffled};
 use clap::{Parser, Subcommand};
@@ -21,6 +22,7 @@ use os::disk::{EngineChoice, OsDisk, OsDisks};
 use os::kv::{OsKv, OsKvs};
 use serde_json::json;
 use store::{INDEX_TABLES, ShardStore};
+use support::procfs;
 
 #[derive(Parser)]
 #[command(about = "Loads one shard store, and prints what it did as JSON.")]
@@ -102,8 +104,8 @@ async fn main() -> anyhow::Result<()> {
         "device_flushes": flushes,
         "device_name_flushes": name_flushes,
         "process_written_bytes": process_written()? - io,
-        "memory_bytes": memory("VmRSS:")?,
-        "memory_peak_bytes": memory("VmHWM:")?,
+        "memory_bytes": procfs::resident_bytes(process::id()).context("/proc does not tell the memory")?,
+        "memory_peak_bytes": procfs::resident_bytes_max(process::id()).context("/proc does not tell the memory")?,
         "shards": store.report().await.shards,
         "used_bytes": store.used_bytes(),
         "engine": store.report().await.engine,
@@ -238,22 +240,11 @@ struct Background {
 
 /// Of this process, to a hundredth.
 fn cpu_seconds() -> anyhow::Result<f64> {
-    let stat = std::fs::read_to_string("/proc/self/stat")?;
-    let fields = stat.rsplit(')').next().context("fields")?.split_whitespace();
-    let ticks: u64 = fields.skip(11).take(2).map(|ticks| ticks.parse().unwrap_or(0_u64)).sum();
-    Ok(ticks as f64 / 100.0)
-}
-
-fn memory(key: &str) -> anyhow::Result<u64> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix(key)).ok_or_else(|| anyhow!("no {key}"))?;
-    let kib: u64 = line.split_whitespace().next().context("a number")?.parse()?;
-    Ok(kib << 10)
+    procfs::cpu_seconds(process::id()).context("/proc does not tell the CPU time")
 }
 
 /// What the process has had written, the index's files included.
 fn process_written() -> anyhow::Result<u64> {
-    let io = std::fs::read_to_string("/proc/self/io")?;
-    let line = io.lines().find_map(|line| line.strip_prefix("write_bytes:")).context("write_bytes")?;
-    Ok(line.trim().parse()?)
+    let (_, written) = procfs::io_bytes(process::id()).context("/proc does not tell the written bytes")?;
+    Ok(written)
 }

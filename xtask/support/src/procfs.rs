@@ -1,8 +1,11 @@
-//! Reads the CPU time, the memory and the I/O of processes from `/proc`, see proc(5).
+//! Reads the CPU time, the memory and the I/O of processes and of the machine from `/proc`, see proc(5).
 
 use std::fs;
 
 use rustix::process::Pid;
+
+/// Linux counts processor time in this many ticks a second.
+const TICKS_PER_S: f64 = 100.0;
 
 /// User and system time of a process so far, in seconds. `None` if the process is not running.
 pub fn cpu_seconds(pid: u32) -> Option<f64> {
@@ -12,6 +15,18 @@ pub fn cpu_seconds(pid: u32) -> Option<f64> {
 /// User and system time, in seconds, of all child processes that have ended, including their own children.
 pub fn cpu_seconds_of_children() -> f64 {
     seconds("self", 16).unwrap_or(0.0)
+}
+
+/// Idle time of all processors since the start of the machine, including the time spent waiting for disks.
+pub fn idle_seconds() -> f64 {
+    let idle = machine_ticks(4);
+    let waiting_for_disks = machine_ticks(5);
+    (idle + waiting_for_disks) / TICKS_PER_S
+}
+
+/// The time for which a hypervisor has kept the processors of this machine waiting.
+pub fn stolen_seconds() -> f64 {
+    machine_ticks(8) / TICKS_PER_S
 }
 
 /// The resident memory of a process. `None` if the process is not running.
@@ -52,12 +67,18 @@ fn number(pid: u32, file: &str, key: &str) -> Option<u64> {
     value(&format!("{pid}/{file}"), key)?.split_whitespace().next()?.parse().ok()
 }
 
-/// The sum of a field of `/proc/PID/stat` and the next one, in ticks of 1/100 s on Linux.
+/// The sum of a field of `/proc/PID/stat` and the next one, in seconds.
 #[allow(clippy::cast_precision_loss)]
 fn seconds(process: &str, field: usize) -> Option<f64> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
     // Field 2, the name of the program, may contain spaces and parentheses. Field 3 follows it.
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(field - 3);
     let ticks = fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?;
-    Some(ticks as f64 / 100.0)
+    Some(ticks as f64 / TICKS_PER_S)
+}
+
+/// A column of the first line of `/proc/stat`, which sums up all processors. The first number is in column 1.
+fn machine_ticks(column: usize) -> f64 {
+    let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
+    stat.split_whitespace().nth(column).and_then(|ticks| ticks.parse().ok()).unwrap_or(0.0)
 }

@@ -13,6 +13,7 @@ use os::clock::OsClock;
 use proto::limits::{DAY_MS, LIST_PAGE_MAX};
 use proto::wire;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use support::procfs;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -170,10 +171,10 @@ impl<'a> Bench<'a> {
     async fn load(&self, server: &Server) {
         let length = self.arguments.length();
         println!("alone:\n{}", self.client.beside(0, sleep(length / 4)).await.0);
-        let (before, stolen_before) = (server.cpu_seconds(), server::stolen_seconds());
+        let (before, stolen_before) = (server.cpu_seconds(), procfs::stolen_seconds());
         let (measured, ()) = self.client.beside(COMMITS_PER_S, sleep(length)).await;
         let cores = (server.cpu_seconds() - before) / length.as_secs_f64();
-        let stolen = (server::stolen_seconds() - stolen_before) * 100.0 / length.as_secs_f64();
+        let stolen = (procfs::stolen_seconds() - stolen_before) * 100.0 / length.as_secs_f64();
         println!(
             "beside {COMMITS_PER_S} commits/s, with {cores:.2} cores; steal time {stolen:.1} % of a core:\n{measured}"
         );

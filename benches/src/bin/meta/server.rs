@@ -8,11 +8,9 @@ use anyhow::Context;
 use os::CredentialPaths;
 use proto::ByteSize;
 use rustix::fs::{Advice, fadvise};
+use support::procfs;
 
 use crate::Arguments;
-
-/// Linux counts the processor time of processes in this many ticks a second.
-const TICKS_PER_S: f64 = 100.0;
 
 /// The address of the first server is part of a filled state.
 pub(crate) fn address(id: u64) -> String {
@@ -61,18 +59,13 @@ impl Server {
 
     /// The processor time of the server; 0 when it has ended.
     pub(crate) fn cpu_seconds(&self) -> f64 {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.process.id())).unwrap_or_default();
-        let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields).split(' ');
-        fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / TICKS_PER_S
+        procfs::cpu_seconds(self.process.id()).unwrap_or(0.0)
     }
 
     /// The resident memory now, and at most, in MiB.
     pub(crate) fn memory(&self) -> [u64; 2] {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap_or_default();
-        let kibibytes = |name| {
-            status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse().ok())
-        };
-        ["VmRSS:", "VmHWM:"].map(|name| kibibytes(name).unwrap_or(0_u64) / 1024)
+        let pid = self.process.id();
+        [procfs::resident_bytes(pid), procfs::resident_bytes_max(pid)].map(|bytes| bytes.unwrap_or(0) >> 20)
     }
 }
 
@@ -82,12 +75,6 @@ impl Drop for Server {
         drop(self.process.kill().and_then(|()| self.process.wait()));
         drop(self.cgroup.as_ref().map(fs::remove_dir));
     }
-}
-
-/// The time for which a hypervisor has kept the processors of this machine waiting.
-pub(crate) fn stolen_seconds() -> f64 {
-    let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
-    stat.split_whitespace().nth(8).and_then(|ticks| ticks.parse().ok()).unwrap_or(0.0) / TICKS_PER_S
 }
 
 /// A command that runs its further arguments with this much memory, and the control group that was made for it.
