@@ -7,7 +7,8 @@ use proto::wire::can_stop::Daemons;
 use proto::{ErrorCode, wire};
 use serde_json::json;
 
-use crate::{EXIT_CANNOT_STOP, Session};
+use crate::EXIT_CANNOT_STOP;
+use crate::shared::session::Session;
 
 /// The daemons that an operator wants to stop.
 #[derive(Clone, Debug, Subcommand)]
@@ -52,7 +53,7 @@ pub(crate) fn print(session: &Session, daemons: &Daemons, answer: &wire::CanStop
     });
     session.format.print(&json, || text(&name(daemons), answer));
     if let Some(warning) = not_counted(&answer.members_without_rack) {
-        crate::output::note(&warning);
+        crate::shared::output::note(&warning);
     }
 }
 

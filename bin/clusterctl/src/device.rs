@@ -6,8 +6,8 @@ use proto::{ErrorCode, NodeId, wire};
 use serde_json::{Value, json};
 use wire::DiskEventKind;
 
-use crate::Session;
-use crate::output::{duty, health, size};
+use crate::shared::output::{duty, health, size};
+use crate::shared::session::Session;
 use crate::status::time;
 use crate::topology::disk_json;
 

@@ -3,8 +3,8 @@
 use monitor::energy::Energy;
 use serde_json::{Value, json};
 
-use crate::Session;
-use crate::output::{size, table};
+use crate::shared::output::{size, table};
+use crate::shared::session::Session;
 
 /// Prints the power of each node and of all.
 ///

@@ -10,8 +10,9 @@ use monitor::sites::{common_point_ms, copies, is_behind, vault_name};
 use proto::{Timestamp, printable, wire};
 use serde_json::{Value, json};
 
-use crate::output::{count, duration, table, view};
-use crate::{EXIT_NOT_WHOLE, Session};
+use crate::EXIT_NOT_WHOLE;
+use crate::shared::output::{count, duration, table, view};
+use crate::shared::session::Session;
 
 /// Prints the problems, the notices, and what is not known.
 ///

@@ -5,12 +5,13 @@ use proto::{BucketName, ErrorCode, ProfileName, TenantName, check_address, wire}
 use serde_json::{Value, json};
 
 use crate::incident::exact_time;
-use crate::output::{note, size, table, view};
-use crate::protect::approval;
+use crate::rate_limit;
+use crate::shared::output::{note, size, table, view};
+use crate::shared::session::Session;
+use crate::shared::{approval, exposure};
 use crate::status::time;
 use crate::task::{self, Deletion};
 use crate::usage::Deleted;
-use crate::{Session, public, rate_limit};
 
 /// Creates a tenant. An existing tenant is not changed.
 ///
@@ -149,7 +150,7 @@ pub(crate) async fn list_buckets(session: &Session) -> anyhow::Result<()> {
 fn bucket_json(b: &wire::Bucket) -> Value {
     json!({
         "id": b.id, "name": b.name, "profile": b.profile, "objects": b.objects, "bytes": b.bytes, "created_ms": b.created_ms,
-        "public": public::to_json(b),
+        "public": exposure::to_json(b),
     })
 }
 

@@ -3,8 +3,8 @@
 use proto::{ByteSize, wire};
 use serde_json::json;
 
-use crate::Session;
-use crate::output::note;
+use crate::shared::output::note;
+use crate::shared::session::Session;
 use crate::task::Rate;
 
 /// A lower rate lacks its unit.

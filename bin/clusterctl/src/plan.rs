@@ -11,9 +11,9 @@ use planner::{Comparison, Costs, Present, Wish};
 use proto::units::Count;
 use proto::{ByteSize, wire};
 
-use crate::Session;
-use crate::output::{Format, line, table};
 use crate::profile::DomainName;
+use crate::shared::output::{Format, line, table};
+use crate::shared::session::Session;
 use crate::task::Rate;
 
 pub(crate) const NOTES: &str = "\

@@ -12,11 +12,11 @@ use proto::{TenantName, Timestamp};
 use reqwest::Url;
 use serde_json::{Value, json};
 
-use crate::Session;
-use crate::keys::file::KeyFile;
-use crate::output::{count, table};
 use crate::protect::parse_time;
-use crate::question::confirm_plan;
+use crate::shared::key_file::KeyFile;
+use crate::shared::output::{count, table};
+use crate::shared::question::confirm_plan;
+use crate::shared::session::Session;
 use crate::status::time;
 
 #[derive(Debug, Subcommand)]

@@ -5,9 +5,9 @@ use placement::{ClusterMap, FailureDomain, check_group, check_hardware};
 use proto::{ByteSize, ErrorCode, Failure, ProfileName, wire};
 use serde_json::{Value, json};
 
-use crate::Session;
-use crate::output::{count, domain, note, size, table};
-use crate::question::ask;
+use crate::shared::output::{count, domain, note, size, table};
+use crate::shared::question::ask;
+use crate::shared::session::Session;
 
 /// The commands for profiles.
 #[derive(Debug, clap::Subcommand)]

@@ -7,8 +7,8 @@ use proto::limits::NO_QUOTA;
 use proto::{ErrorCode, Failure, TenantName, TypedSize, wire};
 use serde_json::json;
 
-use crate::Session;
-use crate::incident::limits::{self, LossLimits};
+use crate::shared::loss_limits::{self, LossLimits};
+use crate::shared::session::Session;
 use crate::task::Rate;
 use crate::usage::Limit;
 
@@ -61,9 +61,9 @@ pub(crate) async fn run(
     if let Some(wire::LedgerStatus { ledger, lost, .. }) = status {
         let limit = ledger.and_then(|ledger| ledger.limit);
         if let Some(limit) = limit {
-            value["deleted_limit"] = limits::to_json(limit);
+            value["deleted_limit"] = loss_limits::to_json(limit);
         }
-        lines.push(limits::tenant_text(name, limit, lost.unwrap_or_default()));
+        lines.push(loss_limits::tenant_text(name, limit, lost.unwrap_or_default()));
     }
     session.format.print(&value, || lines.join("\n"));
     Ok(())

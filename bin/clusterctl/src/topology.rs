@@ -6,9 +6,10 @@ use proto::{ShardName, wire};
 use serde_json::{Value, json};
 use wire::DiskTrouble;
 
-use crate::output::{duty, health, size, table, view, volumes};
+use crate::device;
+use crate::shared::output::{duty, health, size, table, view, volumes};
+use crate::shared::session::Session;
 use crate::status::time;
-use crate::{Session, device};
 
 /// Prints the nodes.
 ///

@@ -5,9 +5,9 @@ use clap::Subcommand;
 use proto::{ErrorCode, Failure, Level, wire};
 use serde_json::{Value, json};
 
-use crate::Session;
-use crate::output::table;
-use crate::question::ask;
+use crate::shared::output::table;
+use crate::shared::question::ask;
+use crate::shared::session::Session;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {

@@ -10,8 +10,8 @@ use proto::units::Count;
 use proto::{BucketName, TenantName, TypedSize, wire};
 use serde_json::{Value, json};
 
-use crate::Session;
-use crate::output::{Format, line, size, table};
+use crate::shared::output::{Format, line, size, table};
+use crate::shared::session::Session;
 
 /// The used part of a quota, in percent, from which on a warning is printed.
 const NEARLY_FULL: u64 = 90;

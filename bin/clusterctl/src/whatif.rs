@@ -6,9 +6,9 @@ use monitor::space::{Space, days_until_full, growth_bytes_per_day, profile_text,
 use proto::{ByteSize, wire};
 use serde_json::{Value, json};
 
-use crate::Session;
 use crate::can_stop::{not_counted, servers};
-use crate::output::{count, duration, size, tolerance};
+use crate::shared::output::{count, duration, size, tolerance};
+use crate::shared::session::Session;
 use crate::task::Rate;
 
 /// The question.

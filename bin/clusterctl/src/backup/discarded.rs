@@ -4,7 +4,7 @@ use meta::raft::Discarded;
 use meta::state::Subject;
 use serde_json::{Value, json};
 
-use crate::output::{count, table};
+use crate::shared::output::{count, table};
 
 /// The most commands in the text.
 const ROWS_MAX: usize = 20;

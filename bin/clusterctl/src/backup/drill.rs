@@ -16,10 +16,11 @@ use tempfile::TempDir;
 
 use super::place::Chain;
 use super::{KeyFile, note_backup};
-use crate::keys::file::OptionalRing;
-use crate::output::{count, size};
+use crate::shared::key_file::OptionalRing;
+use crate::shared::output::{count, size};
+use crate::shared::progress;
+use crate::shared::session::Session;
 use crate::status::time;
-use crate::{Session, progress};
 
 /// Findings that the text names.
 const FINDINGS_SHOWN_MAX: usize = 20;
@@ -140,7 +141,7 @@ pub(super) async fn keys_so_far(
     };
     // The handler of the signal stays for the life of the process, and the caller may work for hours.
     drop(scratch);
-    crate::signals::end_on_signals();
+    crate::shared::signals::end_on_signals();
     keys
 }
 

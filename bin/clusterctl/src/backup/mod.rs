@@ -17,9 +17,9 @@ use proto::time::Period;
 use proto::{ErrorCode, wire};
 use serde_json::json;
 
-use crate::Session;
-use crate::output::{count, note, size};
-use crate::question::confirm_period;
+use crate::shared::output::{count, note, size};
+use crate::shared::question::confirm_period;
+use crate::shared::session::Session;
 use crate::status::time;
 pub(crate) use drill::tenant_keys;
 use place::Place;
@@ -109,7 +109,7 @@ impl KeyFile {
 }
 
 fn make_key(session: &Session, file: &Path) -> anyhow::Result<()> {
-    crate::secret::create(file)?;
+    crate::shared::secret::create(file)?;
     session.format.print(&json!({ "file": file }), || {
         format!(
             "created {}: keep a copy outside the cluster, since no backup can be restored without it",

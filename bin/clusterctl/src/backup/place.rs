@@ -15,8 +15,10 @@ use os::file::directory_of;
 use proto::ObjectKey;
 use tokio::io::AsyncReadExt;
 
-use crate::new_file::{self, cannot_write};
-use crate::{Session, object, progress};
+use crate::object;
+use crate::shared::new_file::{self, cannot_write};
+use crate::shared::progress;
+use crate::shared::session::Session;
 
 /// Bytes of one read.
 const PIECE_BYTES: usize = 1 << 20;

@@ -23,10 +23,12 @@ use serde_json::json;
 use super::place::Chain;
 use super::removals::Removals;
 use super::{KeyFile, discarded};
-use crate::output::{Format, count, line, size};
-use crate::question::ask;
+use crate::names;
+use crate::shared::output::{Format, count, line, size};
+use crate::shared::progress;
+use crate::shared::question::ask;
+use crate::shared::session::Session;
 use crate::status::time;
-use crate::{Session, names, progress};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct FromBackup {
@@ -183,7 +185,7 @@ impl Server {
                 line(&text);
             }
             for (tenant, bucket) in &public {
-                let warning = crate::public::warning(&format!("{tenant}/{}", bucket.name), bucket);
+                let warning = crate::shared::exposure::warning(&format!("{tenant}/{}", bucket.name), bucket);
                 if let Some(text) = warning {
                     line(&format!("warning  {text}"));
                 }
@@ -206,7 +208,7 @@ impl Server {
             "done": !self.dry_run, "last_entry": last_entry,
             "discarded": discarded.as_ref().map(discarded::json), "removals": removals.json(),
             "public_buckets": Vec::from_iter(public.iter().map(|(tenant, bucket)| {
-                json!({ "tenant": tenant, "bucket": bucket.name, "public": crate::public::to_json(bucket) })
+                json!({ "tenant": tenant, "bucket": bucket.name, "public": crate::shared::exposure::to_json(bucket) })
             })),
         });
         session.format.print(&json, || match self.dry_run {

@@ -12,13 +12,14 @@ use proto::limits::INLINE_BYTES_MAX;
 use proto::{BucketName, ByteSize, TenantName, Timestamp, printable, wire};
 use serde_json::{Value, json};
 
-use crate::incident::settings::applied_settings;
-use crate::keys::file::OptionalRing;
-use crate::output::{Format, PagedTable, count, line, size};
 use crate::protect::parse_time;
-use crate::question::ask;
+use crate::shared::bucket_settings::applied_settings;
+use crate::shared::key_file::OptionalRing;
+use crate::shared::output::{Format, PagedTable, count, line, size};
+use crate::shared::progress;
+use crate::shared::question::ask;
+use crate::shared::session::Session;
 use crate::status::time;
-use crate::{Session, progress};
 
 /// Versions that the JSON document lists. The text lists all.
 const JSON_VERSIONS_MAX: usize = 100_000;

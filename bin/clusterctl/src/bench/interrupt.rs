@@ -5,8 +5,8 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use crate::output::note;
-use crate::signals::is_ignored;
+use crate::shared::output::note;
+use crate::shared::signals::is_ignored;
 
 /// Tells whether a signal has interrupted the measurement.
 pub(super) struct Interrupt(watch::Receiver<bool>);

@@ -33,9 +33,9 @@ use report::Report;
 use target::Target;
 use usage::Usage;
 
-use crate::Session;
-use crate::output::{Format, complain, note};
-use crate::progress::{counter, spinner};
+use crate::shared::output::{Format, complain, note};
+use crate::shared::progress::{counter, spinner};
+use crate::shared::session::Session;
 
 /// Measures, deletes the objects, and prints the result. The exit status is 1 when operations failed, when a signal interrupted
 /// the measurement, or when objects could not be deleted.
@@ -118,7 +118,11 @@ async fn measure(
 fn tell(session: &Session, arguments: &Arguments, report: &Report<'_>) -> anyhow::Result<ExitCode> {
     session.format.print(&report.to_json(), || report.to_text());
     if let Some(path) = &arguments.plot {
-        crate::new_file::replace(path, plot::draw(&report.title(), &report.points()).as_bytes(), 0o666)?;
+        crate::shared::new_file::replace(
+            path,
+            plot::draw(&report.title(), &report.points()).as_bytes(),
+            0o666,
+        )?;
     }
     let Some(error) = report.error() else { return Ok(ExitCode::SUCCESS) };
     if session.format == Format::Text {

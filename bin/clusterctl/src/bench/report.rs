@@ -11,7 +11,7 @@ use super::load::Outcome;
 use super::measured::{Failed, Kind, Succeeded, ratio, rounded};
 use super::timeline::Point;
 use super::usage::Usage;
-use crate::output::{count, size, table};
+use crate::shared::output::{count, size, table};
 
 /// Reported quantiles, with their names in JSON.
 const QUANTILES: [(f64, &str); 5] =

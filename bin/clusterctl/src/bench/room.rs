@@ -6,7 +6,7 @@ use proto::limits::{INLINE_BYTES_MAX, SHARD_BYTES_DEFAULT};
 use proto::wire;
 
 use super::arguments::Plan;
-use crate::output::{count, size};
+use crate::shared::output::{count, size};
 
 /// Maximum memory for all operations in flight together. The client holds at most [`STRIPES`] stripes of each.
 const MEMORY_BYTES_MAX: u64 = 4 << 30;

@@ -12,8 +12,8 @@ use proto::limits::NULL_VERSION;
 use proto::{BucketName, ErrorCode, ProfileName, wire};
 
 use super::arguments::Arguments;
-use crate::Session;
-use crate::output::note;
+use crate::shared::output::note;
+use crate::shared::session::Session;
 
 /// The bucket that is created when `--bucket` is not given.
 const BUCKET: &str = "clusterctl-bench";

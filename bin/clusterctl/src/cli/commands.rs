@@ -6,11 +6,12 @@ use clap::{Parser, Subcommand};
 use proto::{BucketName, ProfileName, TenantName, wire};
 
 use crate::prove::moved::MoveOptions;
+use crate::shared::{approval, bucket_settings, exposure, loss_limits};
 use crate::task::{Deletion, Rate};
 use crate::{
     backup, bench, busy, can_stop, import, incident, keys, maintenance, names, node_limits, object, offline,
-    plan, portal, profile, protect, prove, public, rate_limit, s3, scrub, task, upgrade, upload, usage,
-    vault, whatif,
+    plan, portal, profile, protect, prove, rate_limit, s3, scrub, task, upgrade, upload, usage, vault,
+    whatif,
 };
 
 const SHARED: &str = "Options of all commands";
@@ -121,7 +122,7 @@ pub(crate) enum Command {
     /// Show or change how the cluster protects stored data.
     Protect(protect::Arguments),
     /// Approve the request of another operator, or list the pending requests.
-    Approve(protect::approval::Arguments),
+    Approve(approval::Arguments),
     /// The audit log of administrative actions.
     #[command(subcommand)]
     Audit(protect::audit::Command),
@@ -345,7 +346,7 @@ pub(crate) enum TenantCommand {
         #[command(flatten)]
         limits: rate_limit::RateLimits,
         #[command(flatten)]
-        losses: incident::limits::LossLimits,
+        losses: loss_limits::LossLimits,
     },
     /// Show or set the share of its data that it may lose in 24 hours before the alarm MASS_DELETION is raised.
     Alarm {
@@ -353,7 +354,7 @@ pub(crate) enum TenantCommand {
         #[arg(value_name = "TENANT")]
         name: TenantName,
         /// A percentage, which may be above 100, or off.
-        #[arg(value_parser = incident::limits::parse_percent)]
+        #[arg(value_parser = loss_limits::parse_percent)]
         percent: Option<u32>,
     },
     /// Remove a tenant without buckets, or a tenant with all its buckets.
@@ -408,9 +409,9 @@ pub(crate) enum BucketCommand {
         limits: usage::Limits,
     },
     /// Show or remove its expiry rules. S3 clients set them.
-    Expiry(incident::settings::ExpiryArguments),
+    Expiry(bucket_settings::ExpiryArguments),
     /// Show its public part, or allow or withdraw public access. S3 clients and the portal then publish.
-    Public(public::Arguments),
+    Public(exposure::Arguments),
     /// Remove an empty bucket, or a bucket with all its objects.
     Rm {
         /// Name of the bucket.

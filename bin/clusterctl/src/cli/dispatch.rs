@@ -12,11 +12,12 @@ use super::commands::{
     TaskCommand, TenantCommand,
 };
 use super::help;
-use crate::protect::approval;
+use crate::shared::session::Session;
+use crate::shared::{approval, bucket_settings, exposure, loss_limits, output};
 use crate::{
-    Session, backup, bench, busy, can_stop, device, energy, health, import, incident, keys, maintenance,
-    names, node_limits, object, offline, output, plan, portal, profile, protect, prove, public, rate_limit,
-    s3, scrub, status, task, topology, upgrade, upload, usage, vault, whatif,
+    backup, bench, busy, can_stop, device, energy, health, import, incident, keys, maintenance, names,
+    node_limits, object, offline, plan, portal, profile, protect, prove, rate_limit, s3, scrub, status, task,
+    topology, upgrade, upload, usage, vault, whatif,
 };
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
@@ -49,7 +50,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Upload(command) => return upload::run(session, &command).await,
         Command::Lock(command) => protect::lock::run(session, command).await?,
         Command::Protect(arguments) => protect::run(session, &arguments).await?,
-        Command::Approve(arguments) => protect::approval::run(session, &arguments).await?,
+        Command::Approve(arguments) => approval::run(session, &arguments).await?,
         Command::Audit(command) => protect::audit::run(session, command).await?,
         Command::Vault(command) => return vault::run(session, command).await,
         Command::Import(command) => return import::run(session, command).await,
@@ -127,7 +128,7 @@ async fn tenant(session: &Session, command: TenantCommand) -> anyhow::Result<()>
         TenantCommand::Limit { name, limits, losses } => {
             rate_limit::run(session, &name, limits, losses).await
         }
-        TenantCommand::Alarm { name, percent } => incident::limits::alarm(session, &name, percent).await,
+        TenantCommand::Alarm { name, percent } => loss_limits::alarm(session, &name, percent).await,
         TenantCommand::Rm { name, deletion } => names::remove_tenant(session, &name, &deletion).await,
         TenantCommand::Erase(arguments) => keys::erase::run(session, &arguments).await,
         TenantCommand::Ls => names::list_tenants(session).await,
@@ -146,8 +147,8 @@ async fn bucket(session: &Session, command: BucketCommand) -> anyhow::Result<()>
         BucketCommand::Set { name, profile } => names::set_bucket_profile(session, &name, &profile).await,
         BucketCommand::Quota { name, limits } => usage::limit_bucket(session, &name, limits).await,
         BucketCommand::Rm { name, deletion } => names::remove_bucket(session, &name, &deletion).await,
-        BucketCommand::Expiry(arguments) => incident::settings::expiry(session, &arguments).await,
-        BucketCommand::Public(arguments) => public::run(session, &arguments).await,
+        BucketCommand::Expiry(arguments) => bucket_settings::expiry(session, &arguments).await,
+        BucketCommand::Public(arguments) => exposure::run(session, &arguments).await,
         BucketCommand::Ls => names::list_buckets(session).await,
     }
 }

@@ -31,5 +31,5 @@ fn file(id: &[u8]) -> Option<PathBuf> {
 fn write(id: &[u8], checkpoint: &[u8]) -> Option<()> {
     let file = file(id)?;
     std::fs::create_dir_all(file.parent()?).ok()?;
-    crate::new_file::replace(&file, checkpoint, 0o600).ok()
+    crate::shared::new_file::replace(&file, checkpoint, 0o600).ok()
 }

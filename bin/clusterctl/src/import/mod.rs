@@ -22,12 +22,13 @@ use serde_json::json;
 
 use self::cache::Cache;
 use self::remote::Remote;
-use crate::incident::recipient::Recipient;
-use crate::keys::file::KeyFile;
-use crate::output::{count, duration, note, size};
-use crate::question::ask;
+use crate::shared::key_file::KeyFile;
+use crate::shared::output::{count, duration, note, size};
+use crate::shared::progress;
+use crate::shared::question::ask;
+use crate::shared::recipient::Recipient;
+use crate::shared::session::Session;
 use crate::vault::Bandwidth;
-use crate::{Session, progress};
 
 type Import = import::Import<os::Host, Remote>;
 

@@ -5,7 +5,7 @@ use proto::printable;
 use proto::text::quoted;
 
 use super::Import;
-use crate::output::{count, size};
+use crate::shared::output::{count, size};
 
 /// The first lines of the plan.
 pub(super) fn heading(import: &Import, with_versions: bool) -> String {

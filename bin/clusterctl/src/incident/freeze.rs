@@ -5,10 +5,10 @@ use os::Host;
 use proto::{ErrorCode, TenantName, wire};
 use serde_json::json;
 
-use super::settings::rule_text;
-use crate::Session;
-use crate::output::{count, note};
-use crate::question::warn;
+use crate::shared::bucket_settings::rule_text;
+use crate::shared::output::{count, note};
+use crate::shared::question::warn;
+use crate::shared::session::Session;
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]

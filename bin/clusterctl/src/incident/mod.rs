@@ -1,17 +1,14 @@
 //! The commands that stop an attack on a tenant, examine it, and undo it. They need level 3.
 
 pub(crate) mod freeze;
-pub(crate) mod limits;
 pub(crate) mod purge;
-pub(crate) mod recipient;
 pub(crate) mod report;
 pub(crate) mod restore;
-pub(crate) mod settings;
 
 use proto::{Timestamp, printable, wire};
 use serde_json::{Value, json};
 
-use crate::output::{count, size};
+use crate::shared::output::{count, size};
 
 /// A time in RFC 3339, with its milliseconds if it has any. A restore to the whole second would undo too much.
 pub(crate) fn exact_time(time_ms: u64) -> String {

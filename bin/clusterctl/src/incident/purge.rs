@@ -6,12 +6,12 @@ use proto::{ErrorCode, Failure, TenantName, Timestamp, wire};
 use serde_json::{Map, Value, json};
 
 use super::{exact_time, labelled, quantity_json, quantity_text};
-use crate::Session;
-use crate::output::{size, table};
-use crate::progress::spinner;
-use crate::protect::approval::Request;
 use crate::protect::parse_time;
-use crate::question::confirm_plan;
+use crate::shared::approval::Request;
+use crate::shared::output::{size, table};
+use crate::shared::progress::spinner;
+use crate::shared::question::confirm_plan;
+use crate::shared::session::Session;
 use crate::status::time;
 
 #[derive(Debug, clap::Args)]

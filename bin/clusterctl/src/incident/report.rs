@@ -7,11 +7,11 @@ use proto::{ErrorCode, Serial, TenantName, Timestamp, wire};
 use serde_json::{Value, json};
 
 use super::{exact_time, labelled, quantity_json, quantity_text};
-use crate::Session;
-use crate::output::{count, table};
-use crate::progress::spinner;
 use crate::protect::parse_time;
 use crate::s3::{key_json, key_table};
+use crate::shared::output::{count, table};
+use crate::shared::progress::spinner;
+use crate::shared::session::Session;
 use crate::status::time;
 
 /// An intruder may change settings long before the first deletion. The report looks back this far for such changes.

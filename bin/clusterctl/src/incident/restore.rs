@@ -9,16 +9,16 @@ use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, TenantName, Timestamp, wire};
 use serde_json::{Value, json};
 
-use super::recipient::Recipient;
 use super::report::{LOOK_BACK_MS, earlier_changes};
-use super::settings::{Difference, differences, rule_text};
 use super::{exact_time, labelled};
-use crate::Session;
-use crate::output::{SEE_RECOVERY, count, size};
-use crate::progress::spinner;
-use crate::protect::approval::{self, Request};
 use crate::protect::parse_time;
-use crate::question::confirm_plan;
+use crate::shared::approval::{self, Request};
+use crate::shared::bucket_settings::{Difference, differences, rule_text};
+use crate::shared::output::{SEE_RECOVERY, count, size};
+use crate::shared::progress::spinner;
+use crate::shared::question::confirm_plan;
+use crate::shared::recipient::Recipient;
+use crate::shared::session::Session;
 use crate::task::{self, watch};
 
 /// The latest changes of the alarm's actor before the time of the restore that the plan names.
@@ -292,7 +292,7 @@ async fn publications(
         let target = if restore.into.is_empty() { &restore.bucket } else { &restore.into };
         if (target.is_empty() || *target == now.name) && (changes_objects || change.is_some()) {
             let after = change.map_or_else(|| now.clone(), |change| change.outcome(restore, &now));
-            lines.extend(crate::public::warning(&now.name, &after));
+            lines.extend(crate::shared::exposure::warning(&now.name, &after));
         }
     }
     Ok(lines)

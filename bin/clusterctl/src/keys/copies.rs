@@ -10,7 +10,7 @@ use proto::text::{from_hex, hex};
 use proto::wire::{TenantKey, TenantKeys};
 use vault::VaultState;
 
-use crate::Session;
+use crate::shared::session::Session;
 
 const HEADING: &str =
     "# Tenant keys of a Cadole cluster: tenant, id, wrap. Only its sealing keys open them.\n";

@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 
 use super::names;
 use crate::incident::quantity_json;
-use crate::output::{note, table};
-use crate::question::ask;
-use crate::{Session, progress};
+use crate::shared::output::{note, table};
+use crate::shared::progress;
+use crate::shared::question::ask;
+use crate::shared::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {

@@ -14,15 +14,16 @@ use serde_json::{Value, json};
 
 use super::copies::Copies;
 use super::encryption::Census;
-use super::file::KeyFile;
 use super::names;
 use super::rotate::{self, Pace};
 use crate::incident::{labelled, quantity_text};
-use crate::output::note;
-use crate::protect::approval::Request;
-use crate::question::confirm_plan;
+use crate::shared::approval::Request;
+use crate::shared::key_file::KeyFile;
+use crate::shared::output::note;
+use crate::shared::progress;
+use crate::shared::question::confirm_plan;
+use crate::shared::session::Session;
 use crate::status::time;
-use crate::{Session, progress};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -351,5 +352,5 @@ async fn undo(session: &Session, cluster: &Cluster<Host>, arguments: &Arguments)
         );
     }
     let change = Change::UndoErasure(wire::UndoErasure { tenant: name.to_string(), keys });
-    crate::protect::approval::request(session, change, arguments.pace.yes).await.map(drop)
+    crate::shared::approval::request(session, change, arguments.pace.yes).await.map(drop)
 }

@@ -3,7 +3,6 @@
 pub(crate) mod copies;
 pub(crate) mod encryption;
 pub(crate) mod erase;
-pub(crate) mod file;
 mod rotate;
 pub(crate) mod sealing;
 pub(crate) mod tenant;
@@ -12,9 +11,9 @@ use anyhow::Context;
 use keys::{KeyId, TenantKeychain};
 use proto::wire::change_request::Change;
 
-use crate::Session;
-use crate::output::note;
-use file::KeyFile;
+use crate::shared::key_file::KeyFile;
+use crate::shared::output::note;
+use crate::shared::session::Session;
 
 /// Prepares the approval of a change of keys. The cluster cannot tell a wrap from garbage, so the second operator opens each one.
 pub(crate) async fn review(session: &Session, change: &Change) -> anyhow::Result<()> {

@@ -13,11 +13,12 @@ use proto::wire::change_request::Change;
 use proto::wire::{RetireSealingKeys, TenantKeys};
 use serde_json::json;
 
-use super::file::KeyFile;
-use crate::output::{count, note};
-use crate::protect::approval::Request;
-use crate::question::ask;
-use crate::{Session, progress};
+use crate::shared::approval::Request;
+use crate::shared::key_file::KeyFile;
+use crate::shared::output::{count, note};
+use crate::shared::progress;
+use crate::shared::question::ask;
+use crate::shared::session::Session;
 
 /// The flags that a rotation and an erasure share.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
@@ -67,7 +68,7 @@ pub(super) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
 }
 
 /// Begins or continues a rotation, and returns its key. If a second operator is needed, it prints the request, and fails with
-/// [`Pending`](crate::protect::approval::Pending).
+/// [`Pending`](crate::shared::approval::Pending).
 pub(super) async fn rotate(
     session: &Session,
     cluster: &Cluster<Host>,

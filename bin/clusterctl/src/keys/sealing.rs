@@ -4,18 +4,21 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::bail;
+use keys::SealingKey;
 use keys::rotation::{KeyRemoval, RETIRED_KEPT_MS, SealedValues};
-use keys::{KeyId, SealingKey, SealingKeyRing};
+use keys::{KeyId, SealingKeyRing};
 use os::rng::OsRng;
 use serde_json::json;
 
-use super::file::KeyFile;
 use super::{names, rotate};
+use crate::EXIT_NOT_WHOLE;
 use crate::incident::labelled;
-use crate::output::{count, note, table};
-use crate::question::ask;
+use crate::shared::key_file::KeyFile;
+use crate::shared::output::{count, note, table};
+use crate::shared::progress;
+use crate::shared::question::ask;
+use crate::shared::session::Session;
 use crate::status::time;
-use crate::{EXIT_NOT_WHOLE, Session, progress};
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true)]
@@ -64,14 +67,14 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
     match (arguments.file, arguments.command) {
         (Some(file), None) => {
             crate::cli::refuse_verb(&file)?;
-            crate::secret::create(&file)?;
+            crate::shared::secret::create(&file)?;
             note(
                 "this file has the format of 0.2; for tenant keys, rotate it, or use `clusterctl s3 sealing-key create FILE`",
             );
             report_new(session, &file);
         }
         (None, Some(Command::Create { file })) => {
-            crate::secret::write(&file, &SealingKeyRing::generate(&OsRng::new()).text())?;
+            crate::shared::secret::write(&file, &SealingKeyRing::generate(&OsRng::new()).text())?;
             report_new(session, &file);
         }
         (None, Some(Command::Status)) => return status(session).await,

@@ -13,9 +13,9 @@ use proto::{TenantName, printable};
 use serde_json::json;
 
 use super::copies::{self, Copies};
-use super::file::KeyFile;
-use crate::Session;
-use crate::output::count;
+use crate::shared::key_file::KeyFile;
+use crate::shared::output::count;
+use crate::shared::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -47,7 +47,7 @@ async fn export(session: &Session, file: &Path) -> anyhow::Result<()> {
     let mut rows = session.admin().await?.list_tenant_keys().await?.tenants;
     rows.retain(|row| !row.keys.is_empty() && session.tenant.iter().all(|only| only.as_str() == row.tenant));
     ensure!(!rows.is_empty(), "there is no tenant key to export: see `clusterctl s3 encryption status`");
-    crate::secret::write(file, &copies::text(&rows))?;
+    crate::shared::secret::write(file, &copies::text(&rows))?;
     session.format.print(&json!({ "file": file, "tenants": rows.len() }), || {
         format!(
             "{} has the keys of {}: export them again after each rotation and each new tenant",

@@ -9,8 +9,8 @@ use proto::{GroupId, InvalidInput, printable, wire};
 use serde_json::{Value, json};
 
 use super::Path;
-use crate::Session;
-use crate::output::size;
+use crate::shared::output::size;
+use crate::shared::session::Session;
 
 /// Explains one object.
 ///

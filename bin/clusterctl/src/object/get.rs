@@ -18,10 +18,11 @@ use super::Path;
 use super::attributes::Attributes;
 use super::target::{FileTarget, file_for};
 use super::tree::below;
-use crate::many::{Outcome, Tally};
-use crate::output::{count, note, size, write};
-use crate::progress::bar;
-use crate::{Session, code_of};
+use crate::code_of;
+use crate::shared::many::{Outcome, Tally};
+use crate::shared::output::{count, note, size, write};
+use crate::shared::progress::bar;
+use crate::shared::session::Session;
 
 /// The arguments of `object get`.
 #[derive(Debug, clap::Args)]

@@ -5,8 +5,8 @@ use client::{ListOptions, ObjectInfo, Page};
 use serde_json::json;
 
 use super::Path;
-use crate::Session;
-use crate::output::{Format, PagedTable, line, size};
+use crate::shared::output::{Format, PagedTable, line, size};
+use crate::shared::session::Session;
 
 /// Widths of a size, as `1023.9 KiB`, and of a time.
 const WIDTHS: [usize; 3] = [10, 20, 0];

@@ -18,10 +18,10 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::Path;
 use super::source::{Change, FileSource, Input};
 use super::tree::{EMPTY_DIRECTORY, LeftOut, Tree, TreeFile, UNFINISHED_COPY};
-use crate::Session;
-use crate::many::{Outcome, Tally};
-use crate::output::{Format, count, note, size};
-use crate::progress::bar;
+use crate::shared::many::{Outcome, Tally};
+use crate::shared::output::{Format, count, note, size};
+use crate::shared::progress::bar;
+use crate::shared::session::Session;
 
 /// The most omitted entries that the text output names. JSON has all of them.
 const LEFT_OUT_NAMED: usize = 20;
@@ -131,7 +131,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
 
 /// Waits for a signal, unless the parent process has had it ignored.
 async fn stop_signal(number: i32) -> i32 {
-    if !crate::signals::is_ignored(number)
+    if !crate::shared::signals::is_ignored(number)
         && let Ok(mut signal) = signal(SignalKind::from_raw(number))
         && signal.recv().await.is_some()
     {

@@ -10,11 +10,11 @@ use proto::{ObjectKey, Timestamp, Version, printable};
 use serde_json::{Value, json};
 
 use super::Path;
-use crate::Session;
-use crate::many::{Outcome, Tally};
-use crate::output::{Format, count, note, size};
-use crate::progress::{counter, spinner};
-use crate::question::ask;
+use crate::shared::many::{Outcome, Tally};
+use crate::shared::output::{Format, count, note, size};
+use crate::shared::progress::{counter, spinner};
+use crate::shared::question::ask;
+use crate::shared::session::Session;
 
 /// Number of deletions at the same time. They share the flushes of the metadata servers.
 const JOBS: u32 = 32;

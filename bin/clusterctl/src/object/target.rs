@@ -12,7 +12,7 @@ use os::file::{NewFile, directory_of};
 use proto::ObjectKey;
 
 use super::attributes::Attributes;
-use crate::new_file::{self, cannot_write};
+use crate::shared::new_file::{self, cannot_write};
 
 /// A file that gets its name only when it is complete. An existing pipe or device, such as `/dev/null`, is written to directly.
 pub(super) struct FileTarget {

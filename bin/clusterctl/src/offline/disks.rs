@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use store::ShardStat;
 use store::offline::{self, OfflineReader};
 
-use crate::output::note;
-use crate::progress::spinner;
+use crate::shared::output::note;
+use crate::shared::progress::spinner;
 
 /// Shards that are listed at once.
 const PAGE_SHARDS: usize = 1024;

@@ -9,10 +9,10 @@ use store::{ShardStat, StoreError};
 
 use super::disks::{OfflineDisk, open};
 use super::{PRIORITY, parse_shard};
-use crate::Session;
-use crate::new_file::{self, Finished};
-use crate::output::{count, size};
-use crate::progress::bar;
+use crate::shared::new_file::{self, Finished};
+use crate::shared::output::{count, size};
+use crate::shared::progress::bar;
+use crate::shared::session::Session;
 
 /// The arguments of `offline extract`.
 #[derive(Debug, clap::Args)]

@@ -8,8 +8,8 @@ use serde_json::json;
 use store::ShardStat;
 
 use super::disks::{OfflineDisk, Unusable, complain, open_all};
-use crate::Session;
-use crate::output::{Format, PagedTable, count, size};
+use crate::shared::output::{Format, PagedTable, count, size};
+use crate::shared::session::Session;
 
 /// The columns of the table of shards, with widths that fit nearly all values.
 const HEADER: &[&str] = &["shard", "bytes", "epoch", "segment", "offset"];

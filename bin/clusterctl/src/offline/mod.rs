@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use env::Priority;
 use proto::{ExtentId, ShardName, wire};
 
-use crate::Session;
+use crate::shared::session::Session;
 
 /// The priority of reads. No other process uses the disks.
 const PRIORITY: Priority = Priority::Client;

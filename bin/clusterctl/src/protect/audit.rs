@@ -12,9 +12,9 @@ use proto::{Timestamp, wire};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::Session;
-use crate::output::{Format, line, note, table};
-use crate::progress::spinner;
+use crate::shared::output::{Format, line, note, table};
+use crate::shared::progress::spinner;
+use crate::shared::session::Session;
 
 /// No line of an export is longer.
 const LINE_BYTES_MAX: u64 = 64 * 1024;

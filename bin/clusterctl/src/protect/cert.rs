@@ -8,9 +8,10 @@ use proto::wire::change_request::Change;
 use proto::{Identity, Serial, Timestamp, wire};
 use serde_json::json;
 
-use super::{approval, parse_time};
-use crate::Session;
-use crate::output::{count, note};
+use super::parse_time;
+use crate::shared::approval;
+use crate::shared::output::{count, note};
+use crate::shared::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {

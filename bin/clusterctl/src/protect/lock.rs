@@ -7,11 +7,12 @@ use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, Failure, Timestamp, wire};
 use serde_json::{Value, json};
 
-use super::{approval, parse_time};
-use crate::Session;
+use super::parse_time;
 use crate::object::Path;
-use crate::output::{size, table};
-use crate::question::{ask, confirm_period, warn};
+use crate::shared::approval;
+use crate::shared::output::{size, table};
+use crate::shared::question::{ask, confirm_period, warn};
+use crate::shared::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -191,7 +192,9 @@ async fn set_bucket(session: &Session, settings: &BucketSettings) -> anyhow::Res
         bucket
             .set(wire::SetBucket { versioning: Some(wire::Versioning::Enabled.into()), ..Default::default() })
             .await?;
-        crate::output::note("the bucket keeps older versions from now on, until an expiry rule deletes them");
+        crate::shared::output::note(
+            "the bucket keeps older versions from now on, until an expiry rule deletes them",
+        );
     }
     approval::request(session, Change::SetBucketLock(set), settings.yes).await?;
     show_bucket(session, &settings.name).await

@@ -1,6 +1,5 @@
 //! `clusterctl protect`, and the other commands that protect stored data.
 
-pub(crate) mod approval;
 pub(crate) mod audit;
 pub(crate) mod cert;
 pub(crate) mod lock;
@@ -14,9 +13,10 @@ use proto::wire::change_request::Change;
 use proto::{Timestamp, wire};
 use serde_json::json;
 
-use crate::Session;
-use crate::output::{count, note, size};
-use crate::question::{confirm_period, warn};
+use crate::shared::approval;
+use crate::shared::output::{count, note, size};
+use crate::shared::question::{confirm_period, warn};
+use crate::shared::session::Session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {

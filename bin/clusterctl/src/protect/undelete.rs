@@ -10,14 +10,14 @@ use proto::{ErrorCode, Failure, Timestamp, wire};
 use serde_json::json;
 
 use super::parse_time;
-use crate::Session;
-use crate::incident::recipient::Recipient;
-use crate::incident::settings::{applied_settings, refuse_later_settings};
 use crate::incident::{exact_time, restore};
 use crate::object::Path;
-use crate::output::{Format, PagedTable, SEE_RECOVERY, count, line, note, size};
-use crate::progress::{counter, spinner};
-use crate::question::{ask, warn};
+use crate::shared::bucket_settings::{applied_settings, refuse_later_settings};
+use crate::shared::output::{Format, PagedTable, SEE_RECOVERY, count, line, note, size};
+use crate::shared::progress::{counter, spinner};
+use crate::shared::question::{ask, warn};
+use crate::shared::recipient::Recipient;
+use crate::shared::session::Session;
 use crate::status::time;
 
 #[derive(Debug, clap::Args)]

@@ -9,8 +9,9 @@ use proof::Options;
 use proto::wire;
 use serde_json::{Value, json};
 
+use crate::shared::output;
+use crate::shared::session::Session;
 use crate::task::TaskOptions;
-use crate::{Session, output};
 
 /// The number of stripes that are read.
 const SAMPLE: u64 = 1000;

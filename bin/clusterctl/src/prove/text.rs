@@ -3,7 +3,7 @@
 use proof::{Confidence, Fault, Finding, Owner, OwnerKind, Report, ShardFault, Tolerated, Verdict};
 use proto::{Timestamp, printable};
 
-use crate::output::{count, size, tolerance};
+use crate::shared::output::{count, size, tolerance};
 
 /// The findings, and then the summary.
 pub(super) fn of(report: &Report) -> String {

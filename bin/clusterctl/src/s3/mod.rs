@@ -17,12 +17,12 @@ use proto::wire::{AccessKey, Grant, Right};
 use proto::{BucketName, Timestamp};
 use serde_json::{Value, json};
 
-use crate::Session;
-use crate::incident::limits::{self, Consequence, LossLimits};
-use crate::keys::file::KeyFile;
 use crate::keys::{encryption, sealing, tenant};
-use crate::output::{note, table};
-use crate::protect::approval::{self, Request, Submitted};
+use crate::shared::approval::{self, Request, Submitted};
+use crate::shared::key_file::KeyFile;
+use crate::shared::loss_limits::{self, Consequence, LossLimits};
+use crate::shared::output::{note, table};
+use crate::shared::session::Session;
 use crate::status::time;
 
 #[derive(Debug, Subcommand)]
@@ -151,10 +151,10 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Key(KeyCommand::Add(new)) => add(session, &new).await?,
         Command::Key(KeyCommand::Ls) => list(session).await?,
         Command::Key(KeyCommand::Limit { id, limits, then }) => {
-            limits::limit_key(session, &id, limits, then).await?
+            loss_limits::limit_key(session, &id, limits, then).await?
         }
-        Command::Key(KeyCommand::Suspend { id }) => limits::suspend_key(session, &id, true).await?,
-        Command::Key(KeyCommand::Resume { id }) => limits::suspend_key(session, &id, false).await?,
+        Command::Key(KeyCommand::Suspend { id }) => loss_limits::suspend_key(session, &id, true).await?,
+        Command::Key(KeyCommand::Resume { id }) => loss_limits::suspend_key(session, &id, false).await?,
         Command::Key(KeyCommand::Rm { id }) => {
             session.admin().await?.delete_access_key(&id).await?;
             session
@@ -288,7 +288,7 @@ pub(crate) fn key_table(keys: &[AccessKey]) -> String {
             expires,
             key.description.clone(),
             last_use.unwrap_or_else(|| "not seen".to_owned()),
-            suspended.or_else(|| key.limit.map(limits::text)).unwrap_or_default(),
+            suspended.or_else(|| key.limit.map(loss_limits::text)).unwrap_or_default(),
         ]
     };
     let header = ["access key", "tenant", "may", "created", "expires", "description", "last use", "limit"];
@@ -331,6 +331,6 @@ pub(crate) fn key_json(key: &AccessKey) -> Value {
         "expires": (key.expires_ms != 0).then(|| Timestamp::from_millis(key.expires_ms).to_string()),
         "last_use_ms": key.last_use.as_ref().map(|last| last.time_ms),
         "last_use_address": key.last_use.as_ref().map(|last| &last.address),
-        "suspended_ms": (key.suspended_ms != 0).then_some(key.suspended_ms), "deleted_limit": key.limit.map(limits::to_json),
+        "suspended_ms": (key.suspended_ms != 0).then_some(key.suspended_ms), "deleted_limit": key.limit.map(loss_limits::to_json),
     })
 }

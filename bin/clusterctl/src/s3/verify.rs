@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::ExitCode;
 
+use ::s3::verify;
 use anyhow::Context;
 use bytes::Bytes;
 use client::{Bucket, Cluster, GetOptions, S3Object, Tenant};
 use indicatif::ProgressBar;
-use keys::{KeyError, TenantKeychain, verify};
+use keys::{KeyError, TenantKeychain};
 use os::Host;
 use proto::limits::NULL_VERSION;
 use proto::text::with_causes;
@@ -19,10 +20,11 @@ use proto::{BucketName, ErrorCode, wire};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::keys::file::KeyFile;
-use crate::output::{count, size, table};
-use crate::resume::ProgressFile;
-use crate::{Session, progress};
+use crate::shared::key_file::KeyFile;
+use crate::shared::output::{count, size, table};
+use crate::shared::progress;
+use crate::shared::resume::ProgressFile;
+use crate::shared::session::Session;
 
 /// The result for one version.
 #[derive(Debug, Deserialize, Serialize)]

@@ -9,11 +9,11 @@ use wire::{Duty, TaskKind};
 
 use super::watch::watch;
 use super::{Deletion, Job, TaskOptions, to_json, unit};
-use crate::Session;
-use crate::output::{count, duration, size};
-use crate::protect::approval;
 use crate::prove::moved::{MoveOptions, MoveProof};
-use crate::question::confirm_plan;
+use crate::shared::approval;
+use crate::shared::output::{count, duration, size};
+use crate::shared::question::confirm_plan;
+use crate::shared::session::Session;
 
 /// Drains the disks of a node.
 ///

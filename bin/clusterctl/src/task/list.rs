@@ -8,9 +8,9 @@ use wire::{SitePhase, TaskKind, TaskState};
 
 use super::progress::progress;
 use super::{Job, Rate, kind_name, pace, to_json};
-use crate::Session;
 use crate::incident::restore;
-use crate::output::table;
+use crate::shared::output::table;
+use crate::shared::session::Session;
 use crate::status::time;
 
 /// Prints the running tasks, and the tasks that ended lately.

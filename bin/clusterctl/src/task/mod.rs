@@ -19,9 +19,9 @@ pub(crate) use list::{list, rebalance_status, scrubs, set, set_limit, set_rebala
 pub(crate) use replace::replace;
 pub(crate) use watch::watch;
 
-use crate::Session;
 use crate::incident::restore;
-use crate::question::ask;
+use crate::shared::question::ask;
+use crate::shared::session::Session;
 use job::Job;
 use wire::TaskKind;
 

@@ -4,7 +4,7 @@ use proto::wire;
 use wire::TaskState;
 
 use super::{Job, unit};
-use crate::output::{count, duration, size};
+use crate::shared::output::{count, duration, size};
 
 /// `12 of 80 slots, 1.5 GiB of 10 GiB, 64 MiB/s, 2 min 16 s left`.
 pub(super) fn progress(task: &wire::Task, pace: Option<&wire::TaskPace>) -> String {

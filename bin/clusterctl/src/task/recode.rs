@@ -12,10 +12,11 @@ use serde_json::{Value, json};
 
 use super::{TaskOptions, watch};
 use crate::incident::labelled;
-use crate::output::{count, duration, size, tolerance};
-use crate::protect::approval::Request;
-use crate::question::ask;
-use crate::{Session, prove};
+use crate::prove;
+use crate::shared::approval::Request;
+use crate::shared::output::{count, duration, size, tolerance};
+use crate::shared::question::ask;
+use crate::shared::session::Session;
 
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("data").required(true))]

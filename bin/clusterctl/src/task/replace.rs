@@ -18,9 +18,10 @@ use wire::{Duty, TaskKind};
 use super::begin::begin_or_find;
 use super::to_json;
 use super::watch::watch;
-use crate::output::{count, health};
+use crate::device;
 use crate::prove::moved::{MoveOptions, MoveProof};
-use crate::{Session, device};
+use crate::shared::output::{count, health};
+use crate::shared::session::Session;
 
 /// The interval between two checks.
 const POLL: Duration = Duration::from_secs(1);

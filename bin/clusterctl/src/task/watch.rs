@@ -12,8 +12,8 @@ use wire::TaskState;
 
 use super::progress::progress;
 use super::{Job, line, pace};
-use crate::Session;
-use crate::output::{Format, note};
+use crate::shared::output::{Format, note};
+use crate::shared::session::Session;
 
 /// The interval between two checks.
 const POLL: Duration = Duration::from_secs(1);

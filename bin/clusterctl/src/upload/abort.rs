@@ -10,12 +10,13 @@ use serde_json::{Value, json};
 
 use super::open::{OpenUpload, Total};
 use super::search::{Filter, Search};
-use crate::many::{Outcome, Tally};
+use crate::code_of;
 use crate::object::Path;
-use crate::output::count;
-use crate::progress::{counter, spinner};
-use crate::question::confirm_plan;
-use crate::{Session, code_of};
+use crate::shared::many::{Outcome, Tally};
+use crate::shared::output::count;
+use crate::shared::progress::{counter, spinner};
+use crate::shared::question::confirm_plan;
+use crate::shared::session::Session;
 
 /// Number of aborts at the same time. They share the flushes of the metadata servers.
 const JOBS: u32 = 8;

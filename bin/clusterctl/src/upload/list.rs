@@ -6,9 +6,9 @@ use serde_json::json;
 
 use super::open::{OpenUpload, Total};
 use super::search::{Filter, Search};
-use crate::Session;
 use crate::object::Path;
-use crate::output::{Format, line};
+use crate::shared::output::{Format, line};
+use crate::shared::session::Session;
 
 /// The arguments of `upload ls`.
 #[derive(Debug, clap::Args)]

@@ -9,7 +9,7 @@ mod search;
 
 use std::process::ExitCode;
 
-use crate::Session;
+use crate::shared::session::Session;
 
 /// The commands for uploads.
 #[derive(Debug, clap::Subcommand)]

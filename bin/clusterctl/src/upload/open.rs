@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::{BucketName, CommandId, ObjectKey, Timestamp, wire};
 use serde_json::{Value, json};
 
-use crate::output::{PagedTable, count, duration, size};
+use crate::shared::output::{PagedTable, count, duration, size};
 
 const HEADER: [&str; 7] = ["id", "kind", "begun", "last part", "parts", "bytes", "key"];
 /// Widths that later pages seldom exceed.

@@ -10,8 +10,8 @@ use proto::time::Period;
 use proto::{BucketName, CommandId, ErrorCode, Identity, ObjectKey, Timestamp, wire};
 
 use super::open::{Kind, OpenUpload};
-use crate::Session;
 use crate::object::Path;
+use crate::shared::session::Session;
 
 /// The flags that select uploads.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]

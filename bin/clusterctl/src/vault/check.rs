@@ -12,11 +12,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::Bandwidth;
-use crate::keys::file::KeyFile;
-use crate::output::{count, size};
 use crate::protect::parse_time;
-use crate::resume::ProgressFile;
-use crate::{Session, progress};
+use crate::shared::key_file::KeyFile;
+use crate::shared::output::{count, size};
+use crate::shared::progress;
+use crate::shared::resume::ProgressFile;
+use crate::shared::session::Session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {

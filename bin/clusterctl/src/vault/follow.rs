@@ -12,10 +12,10 @@ use proto::wire::change_request::Change;
 use proto::wire::{AcceptChanges, Follow, Lineage, Quantity, SitePhase};
 use proto::{ByteSize, ProfileName, TenantName};
 
-use crate::Session;
-use crate::output::{count, note, size};
-use crate::protect::approval;
-use crate::question::{ask, confirm_period};
+use crate::shared::approval;
+use crate::shared::output::{count, note, size};
+use crate::shared::question::{ask, confirm_period};
+use crate::shared::session::Session;
 
 const KEEP: Period = Period(30 * DAY_MS);
 

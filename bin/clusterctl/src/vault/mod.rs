@@ -28,9 +28,9 @@ use proto::{BucketName, Identity, OperatorName, printable};
 pub(crate) use self::follow::only_profile;
 pub(crate) use self::take_over::review as review_take_over;
 use crate::incident::exact_time;
-use crate::output::note;
-use crate::protect::approval;
-use crate::{Session, progress};
+use crate::shared::output::note;
+use crate::shared::session::Session;
+use crate::shared::{approval, progress};
 
 /// The pause before work continues after a site has not answered.
 const RETRY: Duration = Duration::from_secs(10);

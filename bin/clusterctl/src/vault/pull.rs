@@ -13,8 +13,9 @@ use serde_json::json;
 
 use super::Bandwidth;
 use super::service::Service;
-use crate::output::{count, duration, size};
-use crate::{Session, progress};
+use crate::shared::output::{count, duration, size};
+use crate::shared::progress;
+use crate::shared::session::Session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {

@@ -16,12 +16,13 @@ use serde_json::json;
 use super::Bandwidth;
 use super::follow::only_profile;
 use super::keys::MissingKeys;
-use crate::incident::settings::{applied_settings, differences, refuse_later_settings};
 use crate::incident::{exact_time, labelled};
-use crate::output::{count, note, size};
 use crate::protect::parse_time;
-use crate::question::ask;
-use crate::{Session, progress};
+use crate::shared::bucket_settings::{applied_settings, differences, refuse_later_settings};
+use crate::shared::output::{count, note, size};
+use crate::shared::progress;
+use crate::shared::question::ask;
+use crate::shared::session::Session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {

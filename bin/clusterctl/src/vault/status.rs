@@ -12,9 +12,10 @@ use proto::wire::{self, BucketPoint, Collection, CopyStatus, SitePhase, SitesSta
 use proto::{BucketName, Timestamp, printable};
 use serde_json::{Value, json};
 
+use crate::EXIT_NOT_WHOLE;
 use crate::incident::exact_time;
-use crate::output::{Format, PagedTable, count, duration, line, size};
-use crate::{EXIT_NOT_WHOLE, Session};
+use crate::shared::output::{Format, PagedTable, count, duration, line, size};
+use crate::shared::session::Session;
 
 /// The buckets that are named without `--all`.
 const NAMED_MAX: usize = 20;

@@ -11,12 +11,12 @@ use proto::wire::{self, CopyHead, Point, SitePhase};
 use proto::{Timestamp, printable};
 use serde_json::{Value, json};
 
-use crate::Session;
 use crate::incident::exact_time;
-use crate::output::{count, note, size, table};
-use crate::protect::approval::Request;
 use crate::protect::parse_time;
-use crate::question::ask;
+use crate::shared::approval::Request;
+use crate::shared::output::{count, note, size, table};
+use crate::shared::question::ask;
+use crate::shared::session::Session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {

@@ -8,8 +8,8 @@ use proto::time::Period;
 use proto::{ErrorCode, wire};
 
 use crate::incident::exact_time;
-use crate::incident::settings::rule_text;
-use crate::output::{count, size};
+use crate::shared::bucket_settings::rule_text;
+use crate::shared::output::{count, size};
 
 /// Further expiry rules of one bucket are only counted.
 const RULES_MAX: usize = 3;
@@ -68,7 +68,8 @@ async fn resuming_settings(
     for (name, point) in vault.points.iter().filter(|(name, point)| name.is_bucket() && !point.is_empty()) {
         let bucket = bucket_settings(cluster, name, point.number).await?;
         lines.extend(
-            crate::public::warning(&name.to_string(), &bucket).map(|text| format!("warning: {text}")),
+            crate::shared::exposure::warning(&name.to_string(), &bucket)
+                .map(|text| format!("warning: {text}")),
         );
         let mut rules = bucket.deleting_rules();
         lines.extend(

@@ -6,7 +6,7 @@ use store::{ShardHeader, ShardStat};
 
 use crate::offline::PRIORITY;
 use crate::offline::disks::{OfflineDisk, Unusable};
-use crate::progress::counter;
+use crate::shared::progress::counter;
 
 /// Records that are read at the same time.
 const IN_FLIGHT: usize = 16;

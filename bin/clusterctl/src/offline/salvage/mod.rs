@@ -23,10 +23,10 @@ use keys::TenantKeychain;
 use proto::BucketName;
 
 use super::disks::{OfflineDisk, complain, open_all};
-use crate::Session;
 use crate::keys::copies::Copies;
-use crate::keys::file::OptionalRing;
-use crate::output::Format;
+use crate::shared::key_file::OptionalRing;
+use crate::shared::output::Format;
+use crate::shared::session::Session;
 use collect::collect;
 use report::Report;
 use write::Writer;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::write::Fate;
 use crate::offline::disks::{OfflineDisk, Unusable};
-use crate::output::{Format, count, size, table};
+use crate::shared::output::{Format, count, size, table};
 
 /// The most missing parts that the text names for a lost version.
 const MISSING_SHOWN: usize = 3;

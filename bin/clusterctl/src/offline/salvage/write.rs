@@ -15,10 +15,10 @@ use proto::ShardName;
 
 use super::decrypt::Decryption;
 use super::paths::place;
-use crate::new_file::{self, Finished, cannot_write};
 use crate::offline::PRIORITY;
 use crate::offline::disks::OfflineDisk;
-use crate::progress::bar;
+use crate::shared::new_file::{self, Finished, cannot_write};
+use crate::shared::progress::bar;
 
 /// Stripes of an object that are read at the same time.
 const STRIPES_IN_FLIGHT: usize = 2;

@@ -12,9 +12,9 @@ use proto::wire::{ChangeRequest, SignedChange, Task};
 use proto::{ErrorCode, MetaId, Timestamp};
 use serde_json::{Value, json};
 
-use crate::Session;
-use crate::output::{note, table};
-use crate::question::{ask, is_script};
+use super::output::{note, table};
+use super::question::{ask, is_script};
+use super::session::Session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -227,7 +227,7 @@ pub(crate) async fn request(session: &Session, change: Change, yes: bool) -> any
 async fn make(admin: &Admin<Host>, change: &Change) -> Result<Option<Task>, client::Error> {
     match change {
         Change::AddMember(add) => {
-            crate::catch_up::add_member(admin, MetaId(add.id), &add.address).await.map(|()| None)
+            super::catch_up::add_member(admin, MetaId(add.id), &add.address).await.map(|()| None)
         }
         _ => admin.make_change(change).await,
     }

@@ -7,7 +7,7 @@ use env::Rng;
 use os::rng::OsRng;
 use proto::text::hex;
 
-use crate::new_file::{self, Finished};
+use super::new_file::{self, Finished};
 
 /// Writes 32 random bytes as hexadecimal digits into a new file, which only its owner can read.
 ///

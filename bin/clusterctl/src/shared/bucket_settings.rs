@@ -10,8 +10,8 @@ use proto::time::Period;
 use proto::{BucketName, wire};
 use serde_json::{Value, json};
 
-use crate::Session;
-use crate::output::{count, size, table};
+use super::output::{count, size, table};
+use super::session::Session;
 use crate::status::time;
 
 /// The characters of a setting in the text. JSON has all.
@@ -222,9 +222,9 @@ fn describe(setting: Setting, bucket: &wire::Bucket) -> (&'static str, String) {
 /// A setting that has changed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Difference {
-    pub(super) setting: &'static str,
-    pub(super) then: String,
-    pub(super) now: String,
+    pub(crate) setting: &'static str,
+    pub(crate) then: String,
+    pub(crate) now: String,
 }
 
 impl fmt::Display for Difference {

@@ -6,7 +6,7 @@ use std::{fs, io};
 use anyhow::Context;
 use os::file::{NewFile, directory_of};
 
-use crate::signals::end_on_signals;
+use super::signals::end_on_signals;
 
 /// The result of giving a file its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use proto::public::SEPARATOR;
 use proto::{BucketName, wire};
 use serde_json::{Value, json};
 
-use crate::Session;
+use super::session::Session;
 use crate::incident::labelled;
 
 #[derive(Debug, clap::Args)]

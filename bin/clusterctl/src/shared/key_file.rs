@@ -9,7 +9,7 @@ use os::file::NewFile;
 use proto::Timestamp;
 use proto::wire::TenantKeys;
 
-use crate::Session;
+use super::session::Session;
 use crate::protect::parse_time;
 
 /// The content of a sealing key file.
@@ -38,20 +38,20 @@ impl KeyFile {
     }
 
     /// Retires all keys but one, and notes the time.
-    pub(super) fn retire_others(&mut self, kept: KeyId, now: Timestamp) {
+    pub(crate) fn retire_others(&mut self, kept: KeyId, now: Timestamp) {
         let ending = self.ring.keys().iter().filter(|key| !key.is_retired && key.id != kept);
         self.comments.extend(ending.map(|key| format!("{}{now}", retirement_comment(key.id))));
         self.ring.retire_others(kept);
     }
 
     /// `None` if the key is active, or came from another file.
-    pub(super) fn retired_ms(&self, id: KeyId) -> Option<u64> {
+    pub(crate) fn retired_ms(&self, id: KeyId) -> Option<u64> {
         let time = self.comments.iter().rev().find_map(|line| line.strip_prefix(&retirement_comment(id)))?;
         parse_time(time).ok().map(Timestamp::as_millis)
     }
 
     /// Notes which tenant keys are erased, since a restore of older metadata would forget that.
-    pub(super) fn note_erasures(&mut self, tenants: &[TenantKeys]) {
+    pub(crate) fn note_erasures(&mut self, tenants: &[TenantKeys]) {
         for row in tenants {
             for comment in row.keys.iter().chain(&row.erased).map(|key| erasure_comment(key.id)) {
                 self.comments.retain(|line| *line != comment);
@@ -60,16 +60,16 @@ impl KeyFile {
         }
     }
 
-    pub(super) fn has_erased(&self, tenant_key: u64) -> bool {
+    pub(crate) fn has_erased(&self, tenant_key: u64) -> bool {
         self.comments.contains(&erasure_comment(tenant_key))
     }
 
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         self.path.display().to_string()
     }
 
     /// Makes the changes durable. Fails if another program has changed the file, whose keys would otherwise be lost.
-    pub(super) fn store(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn store(&mut self) -> anyhow::Result<()> {
         let text = self.comments.iter().fold(self.ring.text(), |text, line| text + line + "\n");
         if text == self.stored {
             return Ok(());
@@ -80,7 +80,7 @@ impl KeyFile {
             let old = File::open(&path)?;
             old.try_lock().context("another command is changing it")?;
             ensure!(os::text::read(&path)? == self.stored, "it has changed meanwhile, so repeat the command");
-            crate::signals::end_on_signals();
+            super::signals::end_on_signals();
             let mut new = NewFile::successor_of(&path).context("cannot create a file beside it")?;
             new.write(text.as_bytes())?;
             Ok(new.replace(&path)?)
@@ -112,7 +112,7 @@ impl OptionalRing {
     pub(crate) fn read(&self, session: &Session) -> anyhow::Result<Option<SealingKeyRing>> {
         let file = match (&self.sealing_key, session.s3()) {
             (Some(path), _) => Some(KeyFile::read(path)?),
-            (None, Ok(s3)) => KeyFile::read(&s3.sealing_key).inspect_err(crate::output::complain).ok(),
+            (None, Ok(s3)) => KeyFile::read(&s3.sealing_key).inspect_err(super::output::complain).ok(),
             (None, Err(_)) => None,
         };
         Ok(file.map(|file| file.ring.with_retired()))

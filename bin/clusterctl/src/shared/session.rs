@@ -11,7 +11,7 @@ use os::{Host, HostOptions};
 use proto::text::shell_word;
 use proto::{Identity, TenantName, wire};
 
-use crate::output::{self, Format};
+use super::output::{self, Format};
 
 /// After this time without an answer, the operator is told which servers are asked.
 const SILENT_MAX: Duration = Duration::from_secs(2);

@@ -5,8 +5,8 @@ use std::time::Duration;
 use client::{Admin, Error};
 use proto::{MetaId, wire};
 
-use crate::output::{note, size};
-use crate::progress;
+use super::output::{note, size};
+use super::progress;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The wait ends when the new server has not answered its leader for this long.

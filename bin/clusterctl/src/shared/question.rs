@@ -5,8 +5,8 @@ use std::io::{self, BufRead, IsTerminal, Write};
 use anyhow::bail;
 use proto::time::Period;
 
-use crate::Session;
-use crate::output::{Format, note};
+use super::output::{Format, note};
+use super::session::Session;
 
 /// Asks the operator for confirmation. Without a terminal, the error contains `otherwise`, which names the command to run
 /// instead.

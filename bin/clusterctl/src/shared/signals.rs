@@ -61,7 +61,7 @@ mod tests {
     #[test]
     fn signals_leave_nothing() {
         if let Some(directory) = std::env::var_os(CHILD) {
-            let file = crate::new_file::create(Path::new(&directory), 0o666).expect("made");
+            let file = crate::shared::new_file::create(Path::new(&directory), 0o666).expect("made");
             // The signals arrive while another file is being created. This call holds the same lock, but it also removes the file.
             os::file::remove_unfinished(|| {
                 fs::write(file.path(), "unfinished").expect("written again");
@@ -71,7 +71,7 @@ mod tests {
             thread::sleep(Duration::from_secs(60));
             return;
         }
-        let name = "signals::tests::signals_leave_nothing";
+        let name = "shared::signals::tests::signals_leave_nothing";
         for (signal, ignored, ended_by) in [
             (Signal::INT, "", Signal::INT),
             (Signal::TERM, "", Signal::TERM),

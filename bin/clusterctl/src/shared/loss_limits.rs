@@ -8,9 +8,9 @@ use proto::units::Count;
 use proto::{ErrorCode, Failure, TenantName, TypedSize, wire};
 use serde_json::{Value, json};
 
-use super::{quantity_json, quantity_text};
-use crate::Session;
-use crate::output::{count, size};
+use super::output::{count, size};
+use super::session::Session;
+use crate::incident::{quantity_json, quantity_text};
 use crate::usage::Limit;
 
 /// Limits on deleted data on the command line.

@@ -10,8 +10,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::new_file;
-use crate::output::complain;
+use super::new_file;
+use super::output::complain;
 
 const FORMAT: u32 = 1;
 const SAVE_EVERY: Duration = Duration::from_secs(2);

@@ -1,0 +1,18 @@
+//! The parts that several commands use. None of them imports a command.
+
+pub(crate) mod approval;
+pub(crate) mod bucket_settings;
+mod catch_up;
+pub(crate) mod exposure;
+pub(crate) mod key_file;
+pub(crate) mod loss_limits;
+pub(crate) mod many;
+pub(crate) mod new_file;
+pub(crate) mod output;
+pub(crate) mod progress;
+pub(crate) mod question;
+pub(crate) mod recipient;
+pub(crate) mod resume;
+pub(crate) mod secret;
+pub(crate) mod session;
+pub(crate) mod signals;
