@@ -65,6 +65,14 @@ fn allow_taken_name(placed: io::Result<()>) -> io::Result<Finished> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader};
+    use std::os::unix::process::ExitStatusExt;
+    use std::process::{Command, Stdio};
+    use std::thread;
+    use std::time::Duration;
+
+    use rustix::process::{Pid, Signal, kill_process};
+
     use super::*;
 
     /// Missing directories are created, and existing files stay.
@@ -78,5 +86,53 @@ mod tests {
         let third = create(dir.path(), 0o666).expect("created");
         assert!(finish(third, &path.join("c")).is_err(), "below a file");
         assert_eq!(fs::read_dir(dir.path()).expect("read").count(), 1);
+    }
+
+    /// Set for the child process of [`signals_leave_nothing`]: the directory for its file.
+    const CHILD: &str = "CADOLE_TEST_SIGNALS_DIR";
+
+    /// A process that gets a signal twice leaves no file, and its parent sees that the signal ended it. A process that ignores the
+    /// signal continues.
+    #[test]
+    fn signals_leave_nothing() {
+        if let Some(directory) = std::env::var_os(CHILD) {
+            let file = create(Path::new(&directory), 0o666).expect("made");
+            // The signals arrive while another file is being created. This call holds the same lock, but it also removes the file.
+            os::file::remove_unfinished(|| {
+                fs::write(file.path(), "unfinished").expect("written again");
+                eprintln!("ready");
+                thread::sleep(Duration::from_millis(200));
+            });
+            thread::sleep(Duration::from_secs(60));
+            return;
+        }
+        let name = "shared::new_file::tests::signals_leave_nothing";
+        for (signal, ignored, ended_by) in [
+            (Signal::INT, "", Signal::INT),
+            (Signal::TERM, "", Signal::TERM),
+            (Signal::HUP, "HUP", Signal::TERM),
+        ] {
+            let dir = tempfile::tempdir().expect("a directory");
+            // The test's own process may have been started with ignored signals.
+            let mut child = Command::new("env")
+                .args(["--default-signal=INT,TERM,HUP", &format!("--ignore-signal={ignored}")])
+                .arg(std::env::current_exe().expect("this test's own path"))
+                .args(["--exact", name, "--nocapture"])
+                .env(CHILD, dir.path())
+                .stdout(Stdio::null())
+                .stderr(Stdio::piped())
+                .spawn()
+                .expect("started");
+            let said = BufReader::new(child.stderr.take().expect("piped"));
+            assert!(said.lines().any(|line| line.is_ok_and(|line| line == "ready")));
+            assert_eq!(fs::read_dir(dir.path()).expect("read").count(), 1);
+            let pid = Pid::from_child(&child);
+            kill_process(pid, signal).expect("sent");
+            thread::sleep(Duration::from_millis(20));
+            kill_process(pid, ended_by).expect("sent");
+            let status = child.wait().expect("ended");
+            assert_eq!(status.signal(), Some(ended_by.as_raw()), "{status}");
+            assert_eq!(fs::read_dir(dir.path()).expect("read").count(), 0, "{signal:?}");
+        }
     }
 }
