@@ -7,7 +7,7 @@ use proto::wire::can_stop::Daemons;
 use proto::{ErrorCode, wire};
 use serde_json::json;
 
-use crate::EXIT_CANNOT_STOP;
+use crate::shared::exit::EXIT_CANNOT_STOP;
 use crate::shared::session::Session;
 
 /// The daemons that an operator wants to stop.

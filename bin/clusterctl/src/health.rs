@@ -10,7 +10,7 @@ use monitor::sites::{common_point_ms, copies, is_behind, vault_name};
 use proto::{Timestamp, printable, wire};
 use serde_json::{Value, json};
 
-use crate::EXIT_NOT_WHOLE;
+use crate::shared::exit::EXIT_NOT_WHOLE;
 use crate::shared::output::{count, duration, table, view};
 use crate::shared::session::Session;
 

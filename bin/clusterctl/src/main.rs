@@ -46,15 +46,10 @@ use tracing_subscriber::filter::{EnvFilter, LevelFilter};
 
 use crate::cli::Command;
 use crate::shared::approval::Pending;
+use crate::shared::exit::{EXIT_NOT_FOUND, EXIT_WAITS, code_of};
 use crate::shared::output;
 use crate::shared::output::Format;
 use crate::shared::session::Session;
-
-const EXIT_NOT_FOUND: u8 = 3;
-const EXIT_NOT_WHOLE: u8 = 4;
-const EXIT_CANNOT_STOP: u8 = 5;
-const EXIT_WAITS: u8 = 6;
-const EXIT_UNREADABLE: u8 = 7;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -116,18 +111,4 @@ fn fail(session: &Session, error: &anyhow::Error) -> ExitCode {
         }
         _ => ExitCode::FAILURE,
     }
-}
-
-/// The error code of the cluster, if the error came from the cluster.
-pub(crate) fn code_of(error: &anyhow::Error) -> Option<ErrorCode> {
-    error.chain().find_map(|cause| {
-        cause
-            .downcast_ref::<proto::Failure>()
-            .map(|failure| failure.code)
-            .or_else(|| cause.downcast_ref::<client::Error>().and_then(client::Error::code))
-            .or_else(|| cause.downcast_ref::<::vault::Error>().and_then(::vault::Error::code))
-            .or_else(|| cause.downcast_ref::<client::PutError>().and_then(client::PutError::code))
-            .or_else(|| cause.downcast_ref::<client::GetError>().and_then(client::GetError::code))
-            .or_else(|| cause.downcast_ref::<client::DeleteError>().and_then(client::DeleteError::code))
-    })
 }

@@ -10,10 +10,11 @@ use proto::wire;
 use proto::wire::can_stop::Daemons;
 use serde_json::{Value, json};
 
+use crate::can_stop;
+use crate::shared::exit::EXIT_CANNOT_STOP;
 use crate::shared::output::{health, note, table};
 use crate::shared::session::Session;
 use crate::status::time;
-use crate::{EXIT_CANNOT_STOP, can_stop};
 
 /// The commands.
 #[derive(Clone, Debug, Subcommand)]

@@ -12,9 +12,10 @@ use proto::{Timestamp, wire};
 use serde_json::{Value, json};
 
 use crate::health::{advice, problems, recovery_points, vaults_json, verdict};
+use crate::shared::exit::EXIT_NOT_WHOLE;
 use crate::shared::output::{count, duration, size, volumes};
 use crate::shared::session::Session;
-use crate::{EXIT_NOT_WHOLE, task};
+use crate::task;
 
 /// The interval at which `--wait` checks the cluster.
 const POLL: Duration = Duration::from_millis(500);

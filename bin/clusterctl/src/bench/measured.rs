@@ -8,7 +8,7 @@ use proto::ErrorCode;
 use proto::text::with_causes;
 
 use super::timeline::Timeline;
-use crate::code_of;
+use crate::shared::exit::code_of;
 
 /// Maximum latency that is recorded: one hour. Longer latencies count as one hour.
 const LATENCY_US_MAX: u64 = 3_600_000_000;

@@ -11,8 +11,8 @@ use os::rng::OsRng;
 use serde_json::json;
 
 use super::{names, rotate};
-use crate::EXIT_NOT_WHOLE;
 use crate::incident::labelled;
+use crate::shared::exit::EXIT_NOT_WHOLE;
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::{count, note, table};
 use crate::shared::progress;

@@ -18,7 +18,7 @@ use super::Path;
 use super::attributes::Attributes;
 use super::target::{FileTarget, file_for};
 use super::tree::below;
-use crate::code_of;
+use crate::shared::exit::code_of;
 use crate::shared::many::{Outcome, Tally};
 use crate::shared::output::{count, note, size, write};
 use crate::shared::progress::bar;

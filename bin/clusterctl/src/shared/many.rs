@@ -9,8 +9,8 @@ use proto::text::with_causes;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
+use super::exit::code_of;
 use super::output::{Format, count, line, note};
-use crate::code_of;
 
 /// After this many failures of the cluster in a row, no further operation begins: all others would probably fail, too, each
 /// after its full timeout.

@@ -3,6 +3,7 @@
 pub(crate) mod approval;
 pub(crate) mod bucket_settings;
 mod catch_up;
+pub(crate) mod exit;
 pub(crate) mod exposure;
 pub(crate) mod key_file;
 pub(crate) mod loss_limits;

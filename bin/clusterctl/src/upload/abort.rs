@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::open::{OpenUpload, Total};
 use super::search::{Filter, Search};
-use crate::code_of;
 use crate::object::Path;
+use crate::shared::exit::code_of;
 use crate::shared::many::{Outcome, Tally};
 use crate::shared::output::count;
 use crate::shared::progress::{counter, spinner};
