@@ -3,9 +3,9 @@
 use proto::{ByteSize, wire};
 use serde_json::json;
 
+use crate::shared::arguments::Rate;
 use crate::shared::output::note;
 use crate::shared::session::Session;
-use crate::task::Rate;
 
 /// A lower rate lacks its unit.
 const RATE_MIN: u64 = 1_000_000;

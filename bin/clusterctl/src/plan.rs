@@ -12,9 +12,9 @@ use proto::units::Count;
 use proto::{ByteSize, wire};
 
 use crate::profile::DomainName;
+use crate::shared::arguments::Rate;
 use crate::shared::output::{Format, line, table};
 use crate::shared::session::Session;
-use crate::task::Rate;
 
 pub(crate) const NOTES: &str = "\
 With --data, --objects, --racks and --disk-size, no cluster is needed. Otherwise the plan starts from the configured cluster.

@@ -12,7 +12,7 @@ use proto::{TenantName, Timestamp};
 use reqwest::Url;
 use serde_json::{Value, json};
 
-use crate::protect::parse_time;
+use crate::shared::arguments::parse_time;
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::{count, table};
 use crate::shared::question::confirm_plan;

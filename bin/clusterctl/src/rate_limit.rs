@@ -7,10 +7,9 @@ use proto::limits::NO_QUOTA;
 use proto::{ErrorCode, Failure, TenantName, TypedSize, wire};
 use serde_json::json;
 
+use crate::shared::arguments::{Limit, Rate};
 use crate::shared::loss_limits::{self, LossLimits};
 use crate::shared::session::Session;
-use crate::task::Rate;
-use crate::usage::Limit;
 
 /// Rate limits on the command line.
 #[derive(Clone, Copy, Debug, clap::Args)]

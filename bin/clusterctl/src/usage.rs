@@ -1,7 +1,6 @@
 //! `clusterctl usage`: the usage and the quotas of tenants and buckets.
 
 use std::cmp::Reverse;
-use std::str::FromStr;
 
 use anyhow::bail;
 use monitor::metadata::RowKind;
@@ -10,6 +9,7 @@ use proto::units::Count;
 use proto::{BucketName, TenantName, TypedSize, wire};
 use serde_json::{Value, json};
 
+use crate::shared::arguments::Limit;
 use crate::shared::output::{Format, line, size, table};
 use crate::shared::session::Session;
 
@@ -43,18 +43,6 @@ pub(crate) struct Limits {
     /// The maximum number of objects, older versions and delete markers together: 1000000, or none.
     #[arg(long, value_name = "COUNT")]
     objects: Option<Limit<Count>>,
-}
-
-/// A limit, or `none`.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Limit<T>(pub(crate) Option<T>);
-
-impl<T: FromStr> FromStr for Limit<T> {
-    type Err = T::Err;
-
-    fn from_str(text: &str) -> Result<Self, T::Err> {
-        if text.eq_ignore_ascii_case("none") { Ok(Self(None)) } else { text.parse().map(|it| Self(Some(it))) }
-    }
 }
 
 impl From<Limits> for wire::Quota {
@@ -497,18 +485,6 @@ mod tests {
         let tenant = wire::Tenant { name: "dijon".into(), upload_bytes: 1024, quota, ..Default::default() };
         let text = to_text(&[Usage::of_tenant(tenant)], false);
         assert!(text.ends_with("uploads take 1 KiB of it: clusterctl --tenant dijon upload ls"), "{text}");
-    }
-
-    /// A limit is a number or `none`.
-    #[test]
-    fn limits_parse() {
-        assert!(matches!("none".parse::<Limit<Count>>(), Ok(Limit(None))));
-        assert!(
-            matches!("9TB".parse::<Limit<TypedSize>>(), Ok(Limit(Some(typed))) if typed.size().0 == 9_000_000_000_000)
-        );
-        assert!(matches!("100\u{202f}000".parse(), Ok(Limit(Some(Count(100_000))))));
-        assert!("100,000".parse::<Count>().is_err());
-        assert!("x".parse::<Limit<Count>>().is_err());
     }
 
     /// Deleted versions and a freeze come last in each format. A cluster below level 3 shows none.

@@ -7,9 +7,9 @@ use proto::{ByteSize, wire};
 use serde_json::{Value, json};
 
 use crate::can_stop::{not_counted, servers};
+use crate::shared::arguments::Rate;
 use crate::shared::output::{count, duration, size, tolerance};
 use crate::shared::session::Session;
-use crate::task::Rate;
 
 /// The question.
 #[derive(Debug, clap::Args)]

@@ -15,10 +15,9 @@ use os::file::directory_of;
 use proto::ObjectKey;
 use tokio::io::AsyncReadExt;
 
-use crate::object;
 use crate::shared::new_file::{self, cannot_write};
-use crate::shared::progress;
 use crate::shared::session::Session;
+use crate::shared::{object_path, progress};
 
 /// Bytes of one read.
 const PIECE_BYTES: usize = 1 << 20;
@@ -46,7 +45,7 @@ impl Place {
         if !in_cluster {
             return Ok(Self::Directory(path.to_owned()));
         }
-        let object::Path { bucket, key } = path.to_string_lossy().trim_end_matches('/').parse()?;
+        let object_path::Path { bucket, key } = path.to_string_lossy().trim_end_matches('/').parse()?;
         let prefix = if key.is_empty() { key } else { key + "/" };
         Ok(Self::Bucket(session.tenant().await?.bucket(bucket), prefix))
     }

@@ -12,7 +12,7 @@ use proto::limits::INLINE_BYTES_MAX;
 use proto::{BucketName, ByteSize, TenantName, Timestamp, printable, wire};
 use serde_json::{Value, json};
 
-use crate::protect::parse_time;
+use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::applied_settings;
 use crate::shared::key_file::OptionalRing;
 use crate::shared::output::{Format, PagedTable, count, line, size};

@@ -6,8 +6,9 @@ use clap::{Parser, Subcommand};
 use proto::{BucketName, ProfileName, TenantName, wire};
 
 use crate::prove::moved::MoveOptions;
+use crate::shared::arguments::Rate;
 use crate::shared::{approval, bucket_settings, exposure, loss_limits};
-use crate::task::{Deletion, Rate};
+use crate::task::Deletion;
 use crate::{
     backup, bench, busy, can_stop, import, incident, keys, maintenance, names, node_limits, object, offline,
     plan, portal, profile, protect, prove, rate_limit, s3, scrub, task, upgrade, upload, usage, vault,

@@ -32,7 +32,7 @@ pub(crate) fn labelled(label: &str, text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protect::parse_time;
+    use crate::shared::arguments::parse_time;
 
     /// A time that a command prints can be typed again, and means the same millisecond.
     #[test]

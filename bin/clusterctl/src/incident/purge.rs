@@ -6,8 +6,8 @@ use proto::{ErrorCode, Failure, TenantName, Timestamp, wire};
 use serde_json::{Map, Value, json};
 
 use super::{exact_time, labelled, quantity_json, quantity_text};
-use crate::protect::parse_time;
 use crate::shared::approval::Request;
+use crate::shared::arguments::parse_time;
 use crate::shared::output::{size, table};
 use crate::shared::progress::spinner;
 use crate::shared::question::confirm_plan;

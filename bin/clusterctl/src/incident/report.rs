@@ -7,8 +7,8 @@ use proto::{ErrorCode, Serial, TenantName, Timestamp, wire};
 use serde_json::{Value, json};
 
 use super::{exact_time, labelled, quantity_json, quantity_text};
-use crate::protect::parse_time;
 use crate::s3::{key_json, key_table};
+use crate::shared::arguments::parse_time;
 use crate::shared::output::{count, table};
 use crate::shared::progress::spinner;
 use crate::shared::session::Session;

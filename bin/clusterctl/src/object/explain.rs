@@ -8,7 +8,7 @@ use proto::text::hex;
 use proto::{GroupId, InvalidInput, printable, wire};
 use serde_json::{Value, json};
 
-use super::Path;
+use crate::shared::object_path::Path;
 use crate::shared::output::size;
 use crate::shared::session::Session;
 

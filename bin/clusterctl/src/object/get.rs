@@ -14,12 +14,12 @@ use proto::text::shell_word;
 use proto::{ErrorCode, ObjectKey, printable};
 use serde_json::json;
 
-use super::Path;
 use super::attributes::Attributes;
 use super::target::{FileTarget, file_for};
 use super::tree::below;
 use crate::shared::exit::code_of;
 use crate::shared::many::{Outcome, Tally};
+use crate::shared::object_path::Path;
 use crate::shared::output::{count, note, size, write};
 use crate::shared::progress::bar;
 use crate::shared::session::Session;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use client::{ListOptions, ObjectInfo, Page};
 use serde_json::json;
 
-use super::Path;
+use crate::shared::object_path::Path;
 use crate::shared::output::{Format, PagedTable, line, size};
 use crate::shared::session::Session;
 

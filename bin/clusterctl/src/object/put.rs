@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::Path;
 use super::source::{Change, FileSource, Input};
 use super::tree::{EMPTY_DIRECTORY, LeftOut, Tree, TreeFile, UNFINISHED_COPY};
 use crate::shared::many::{Outcome, Tally};
+use crate::shared::object_path::Path;
 use crate::shared::output::{Format, count, note, size};
 use crate::shared::progress::bar;
 use crate::shared::session::Session;

@@ -9,8 +9,8 @@ use proto::text::shell_word;
 use proto::{ObjectKey, Timestamp, Version, printable};
 use serde_json::{Value, json};
 
-use super::Path;
 use crate::shared::many::{Outcome, Tally};
+use crate::shared::object_path::Path;
 use crate::shared::output::{Format, count, note, size};
 use crate::shared::progress::{counter, spinner};
 use crate::shared::question::ask;

@@ -12,6 +12,7 @@ use proto::{Timestamp, wire};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::shared::arguments;
 use crate::shared::output::{Format, line, note, table};
 use crate::shared::progress::spinner;
 use crate::shared::session::Session;
@@ -31,7 +32,7 @@ pub(crate) enum Command {
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..=LISTED_MAX))]
         last: Option<u64>,
         /// Only the records from this time on.
-        #[arg(long, value_name = "TIME", value_parser = super::parse_time)]
+        #[arg(long, value_name = "TIME", value_parser = arguments::parse_time)]
         since: Option<Timestamp>,
         /// Also show the counts of successful calls. JSON always has them.
         #[arg(long)]

@@ -8,8 +8,8 @@ use proto::wire::change_request::Change;
 use proto::{Identity, Serial, Timestamp, wire};
 use serde_json::json;
 
-use super::parse_time;
 use crate::shared::approval;
+use crate::shared::arguments::parse_time;
 use crate::shared::output::{count, note};
 use crate::shared::session::Session;
 

@@ -7,9 +7,9 @@ use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, Failure, Timestamp, wire};
 use serde_json::{Value, json};
 
-use super::parse_time;
-use crate::object::Path;
 use crate::shared::approval;
+use crate::shared::arguments::parse_time;
+use crate::shared::object_path::Path;
 use crate::shared::output::{size, table};
 use crate::shared::question::{ask, confirm_period, warn};
 use crate::shared::session::Session;

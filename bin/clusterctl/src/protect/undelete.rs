@@ -9,10 +9,10 @@ use proto::time::Period;
 use proto::{ErrorCode, Failure, Timestamp, wire};
 use serde_json::json;
 
-use super::parse_time;
 use crate::incident::{exact_time, restore};
-use crate::object::Path;
+use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::{applied_settings, refuse_later_settings};
+use crate::shared::object_path::Path;
 use crate::shared::output::{Format, PagedTable, SEE_RECOVERY, count, line, note, size};
 use crate::shared::progress::{counter, spinner};
 use crate::shared::question::{ask, warn};

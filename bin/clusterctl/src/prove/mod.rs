@@ -16,12 +16,12 @@ use proto::{Identity, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::shared::arguments::Rate;
 use crate::shared::exit::{EXIT_NOT_WHOLE, EXIT_UNREADABLE};
 use crate::shared::new_file::{self, Finished};
 use crate::shared::resume::ProgressFile;
 use crate::shared::session::Session;
 use crate::shared::{output, progress};
-use crate::task::Rate;
 
 /// The stripes that a proof usually reads.
 const SAMPLE: u64 = 5000;

@@ -9,8 +9,8 @@ use os::file::NewFile;
 use proto::Timestamp;
 use proto::wire::TenantKeys;
 
+use super::arguments::parse_time;
 use super::session::Session;
-use crate::protect::parse_time;
 
 /// The content of a sealing key file.
 pub(crate) struct KeyFile {

@@ -8,10 +8,10 @@ use proto::units::Count;
 use proto::{ErrorCode, Failure, TenantName, TypedSize, wire};
 use serde_json::{Value, json};
 
+use super::arguments::Limit;
 use super::output::{count, size};
 use super::session::Session;
 use crate::incident::{quantity_json, quantity_text};
-use crate::usage::Limit;
 
 /// Limits on deleted data on the command line.
 #[derive(Clone, Copy, Debug, clap::Args)]

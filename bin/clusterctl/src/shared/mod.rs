@@ -1,6 +1,7 @@
 //! The parts that several commands use. None of them imports a command.
 
 pub(crate) mod approval;
+pub(crate) mod arguments;
 pub(crate) mod bucket_settings;
 mod catch_up;
 pub(crate) mod exit;
@@ -9,6 +10,7 @@ pub(crate) mod key_file;
 pub(crate) mod loss_limits;
 pub(crate) mod many;
 pub(crate) mod new_file;
+pub(crate) mod object_path;
 pub(crate) mod output;
 pub(crate) mod progress;
 pub(crate) mod question;

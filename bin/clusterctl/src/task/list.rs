@@ -7,8 +7,9 @@ use serde_json::Value;
 use wire::{SitePhase, TaskKind, TaskState};
 
 use super::progress::progress;
-use super::{Job, Rate, kind_name, pace, to_json};
+use super::{Job, kind_name, pace, to_json};
 use crate::incident::restore;
+use crate::shared::arguments::Rate;
 use crate::shared::output::table;
 use crate::shared::session::Session;
 use crate::status::time;

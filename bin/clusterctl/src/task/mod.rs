@@ -11,7 +11,7 @@ pub(crate) mod recode;
 mod replace;
 mod watch;
 
-use proto::{ByteSize, DiskId, InvalidInput, NodeId, wire};
+use proto::{DiskId, NodeId, wire};
 use serde_json::{Value, json};
 
 pub(crate) use begin::{delete, drain_disk, drain_node, fail_disk, rebalance, scrub};
@@ -20,6 +20,7 @@ pub(crate) use replace::replace;
 pub(crate) use watch::watch;
 
 use crate::incident::restore;
+use crate::shared::arguments::Rate;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
 use job::Job;
@@ -57,18 +58,6 @@ pub(crate) struct Deletion {
     /// Do not wait until it is done.
     #[arg(long, requires = "with_objects")]
     no_wait: bool,
-}
-
-/// A rate in bytes per second on the command line: `200MB/s`, `64MiB`, `0`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Rate(pub(crate) u64);
-
-impl std::str::FromStr for Rate {
-    type Err = InvalidInput;
-
-    fn from_str(text: &str) -> Result<Self, InvalidInput> {
-        ByteSize::parse_rate(text).map(|rate| Self(rate.0))
-    }
 }
 
 /// Returns the disks of a node to service.
@@ -194,21 +183,4 @@ pub(crate) fn to_json(task: &wire::Task, pace: Option<&wire::TaskPace>) -> Value
 /// The recent rate of a task, if the leader has measured it.
 pub(crate) fn pace(tasks: &wire::ListTasksReply, id: u32) -> Option<&wire::TaskPace> {
     tasks.paces.iter().find(|pace| pace.id == id)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Rates are sizes with or without `/s`. The error for any other text contains an example.
-    #[test]
-    fn rates_parse() {
-        for (text, bytes) in [("200MB/s", 200_000_000), ("64MiB", 64 << 20), ("0", 0), ("1 GiB/s", 1 << 30)] {
-            assert_eq!(text.parse(), Ok(Rate(bytes)), "{text}");
-        }
-        for bad in ["", "/s", "fast", "200MB/h", "-1"] {
-            let error = bad.parse::<Rate>().expect_err(bad).to_string();
-            assert!(error.contains("200MB/s"), "{error}");
-        }
-    }
 }

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 
 use super::open::{OpenUpload, Total};
 use super::search::{Filter, Search};
-use crate::object::Path;
 use crate::shared::exit::code_of;
 use crate::shared::many::{Outcome, Tally};
+use crate::shared::object_path::Path;
 use crate::shared::output::count;
 use crate::shared::progress::{counter, spinner};
 use crate::shared::question::confirm_plan;

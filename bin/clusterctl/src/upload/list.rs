@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::open::{OpenUpload, Total};
 use super::search::{Filter, Search};
-use crate::object::Path;
+use crate::shared::object_path::Path;
 use crate::shared::output::{Format, line};
 use crate::shared::session::Session;
 

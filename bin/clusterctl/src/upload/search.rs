@@ -10,7 +10,7 @@ use proto::time::Period;
 use proto::{BucketName, CommandId, ErrorCode, Identity, ObjectKey, Timestamp, wire};
 
 use super::open::{Kind, OpenUpload};
-use crate::object::Path;
+use crate::shared::object_path::Path;
 use crate::shared::session::Session;
 
 /// The flags that select uploads.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::Bandwidth;
-use crate::protect::parse_time;
+use crate::shared::arguments::parse_time;
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::{count, size};
 use crate::shared::progress;

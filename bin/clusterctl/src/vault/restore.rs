@@ -17,7 +17,7 @@ use super::Bandwidth;
 use super::follow::only_profile;
 use super::keys::MissingKeys;
 use crate::incident::{exact_time, labelled};
-use crate::protect::parse_time;
+use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::{applied_settings, differences, refuse_later_settings};
 use crate::shared::output::{count, note, size};
 use crate::shared::progress;

@@ -12,8 +12,8 @@ use proto::{Timestamp, printable};
 use serde_json::{Value, json};
 
 use crate::incident::exact_time;
-use crate::protect::parse_time;
 use crate::shared::approval::Request;
+use crate::shared::arguments::parse_time;
 use crate::shared::output::{count, note, size, table};
 use crate::shared::question::ask;
 use crate::shared::session::Session;
