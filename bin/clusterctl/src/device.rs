@@ -6,9 +6,8 @@ use proto::{ErrorCode, NodeId, wire};
 use serde_json::{Value, json};
 use wire::DiskEventKind;
 
-use crate::shared::output::{duty, health, size};
+use crate::shared::output::{duty, health, size, time};
 use crate::shared::session::Session;
-use crate::status::time;
 use crate::topology::disk_json;
 
 /// Prints all that the cluster knows of a disk.

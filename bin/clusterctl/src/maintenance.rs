@@ -12,9 +12,8 @@ use serde_json::{Value, json};
 
 use crate::can_stop;
 use crate::shared::exit::EXIT_CANNOT_STOP;
-use crate::shared::output::{health, note, table};
+use crate::shared::output::{health, note, table, time};
 use crate::shared::session::Session;
-use crate::status::time;
 
 /// The commands.
 #[derive(Clone, Debug, Subcommand)]

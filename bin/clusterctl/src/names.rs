@@ -4,12 +4,10 @@ use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, ProfileName, TenantName, check_address, wire};
 use serde_json::{Value, json};
 
-use crate::incident::exact_time;
 use crate::rate_limit;
-use crate::shared::output::{note, size, table, view};
+use crate::shared::output::{exact_time, note, size, table, time, view};
 use crate::shared::session::Session;
 use crate::shared::{approval, exposure};
-use crate::status::time;
 use crate::task::{self, Deletion};
 use crate::usage::Deleted;
 

@@ -14,10 +14,9 @@ use serde_json::{Value, json};
 
 use crate::shared::arguments::parse_time;
 use crate::shared::key_file::KeyFile;
-use crate::shared::output::{count, table};
+use crate::shared::output::{count, table, time};
 use crate::shared::question::confirm_plan;
 use crate::shared::session::Session;
-use crate::status::time;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {

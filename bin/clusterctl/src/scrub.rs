@@ -4,9 +4,8 @@ use monitor::summary::served_disks;
 use proto::{DiskId, NodeId, wire};
 use serde_json::{Value, json};
 
-use crate::shared::output::{duration, size, table};
+use crate::shared::output::{duration, size, table, time};
 use crate::shared::session::Session;
-use crate::status::time;
 use crate::task::{self, TaskOptions};
 
 #[derive(Debug, clap::Subcommand)]

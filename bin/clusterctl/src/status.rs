@@ -8,7 +8,7 @@ use monitor::health::{Kind, Problem, not_known, notices};
 use monitor::space::{Space, days_until_full, growth_bytes_per_day, profile_text};
 use monitor::summary::{disks_up, gateways_up, made_bytes_per_s, members_up, nodes_up};
 use proto::text::hex;
-use proto::{Timestamp, wire};
+use proto::wire;
 use serde_json::{Value, json};
 
 use crate::health::{advice, problems, recovery_points, vaults_json, verdict};
@@ -228,11 +228,6 @@ fn redundancy_json(status: &wire::GetStatusReply) -> Value {
         "slots_missing": status.slots_missing,
         "garbage_extents": status.garbage_extents,
     })
-}
-
-/// A point in time as text; empty for 0.
-pub(crate) fn time(millis: u64) -> String {
-    if millis == 0 { String::new() } else { Timestamp::from_millis(millis).to_string() }
 }
 
 #[cfg(test)]

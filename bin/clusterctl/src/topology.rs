@@ -7,9 +7,8 @@ use serde_json::{Value, json};
 use wire::DiskTrouble;
 
 use crate::device;
-use crate::shared::output::{duty, health, size, table, view, volumes};
+use crate::shared::output::{duty, health, size, table, time, view, volumes};
 use crate::shared::session::Session;
-use crate::status::time;
 
 /// Prints the nodes.
 ///

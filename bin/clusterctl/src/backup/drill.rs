@@ -17,10 +17,9 @@ use tempfile::TempDir;
 use super::place::Chain;
 use super::{KeyFile, note_backup};
 use crate::shared::key_file::OptionalRing;
-use crate::shared::output::{count, size};
+use crate::shared::output::{count, size, time};
 use crate::shared::progress;
 use crate::shared::session::Session;
-use crate::status::time;
 
 /// Findings that the text names.
 const FINDINGS_SHOWN_MAX: usize = 20;

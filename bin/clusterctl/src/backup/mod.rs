@@ -17,10 +17,9 @@ use proto::time::Period;
 use proto::{ErrorCode, wire};
 use serde_json::json;
 
-use crate::shared::output::{count, note, size};
+use crate::shared::output::{count, note, size, time};
 use crate::shared::question::confirm_period;
 use crate::shared::session::Session;
-use crate::status::time;
 pub(crate) use drill::tenant_keys;
 use place::Place;
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::drill::keys_so_far;
 use super::place::Chain;
-use crate::status::time;
+use crate::shared::output::time;
 
 /// The removals that a restored state lacks.
 #[derive(Debug, Default)]

@@ -24,11 +24,10 @@ use super::place::Chain;
 use super::removals::Removals;
 use super::{KeyFile, discarded};
 use crate::names;
-use crate::shared::output::{Format, count, line, size};
+use crate::shared::output::{Format, count, line, size, time};
 use crate::shared::progress;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
-use crate::status::time;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct FromBackup {

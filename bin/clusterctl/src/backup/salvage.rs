@@ -15,11 +15,10 @@ use serde_json::{Value, json};
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::applied_settings;
 use crate::shared::key_file::OptionalRing;
-use crate::shared::output::{Format, PagedTable, count, line, size};
+use crate::shared::output::{Format, PagedTable, count, line, size, time};
 use crate::shared::progress;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
-use crate::status::time;
 
 /// Versions that the JSON document lists. The text lists all.
 const JSON_VERSIONS_MAX: usize = 100_000;

@@ -5,14 +5,12 @@ use proto::wire::change_request::Change;
 use proto::{ErrorCode, Failure, TenantName, Timestamp, wire};
 use serde_json::{Map, Value, json};
 
-use super::{exact_time, labelled, quantity_json, quantity_text};
 use crate::shared::approval::Request;
 use crate::shared::arguments::parse_time;
-use crate::shared::output::{size, table};
+use crate::shared::output::{exact_time, labelled, quantity_json, quantity_text, size, table, time};
 use crate::shared::progress::spinner;
 use crate::shared::question::confirm_plan;
 use crate::shared::session::Session;
-use crate::status::time;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {

@@ -6,13 +6,11 @@ use proto::limits::DAY_MS;
 use proto::{ErrorCode, Serial, TenantName, Timestamp, wire};
 use serde_json::{Value, json};
 
-use super::{exact_time, labelled, quantity_json, quantity_text};
 use crate::s3::{key_json, key_table};
 use crate::shared::arguments::parse_time;
-use crate::shared::output::{count, table};
+use crate::shared::output::{count, exact_time, labelled, quantity_json, quantity_text, table, time};
 use crate::shared::progress::spinner;
 use crate::shared::session::Session;
-use crate::status::time;
 
 /// An intruder may change settings long before the first deletion. The report looks back this far for such changes.
 pub(super) const LOOK_BACK_MS: u64 = 7 * DAY_MS;

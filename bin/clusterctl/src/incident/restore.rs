@@ -10,11 +10,10 @@ use proto::{BucketName, ErrorCode, TenantName, Timestamp, wire};
 use serde_json::{Value, json};
 
 use super::report::{LOOK_BACK_MS, earlier_changes};
-use super::{exact_time, labelled};
 use crate::shared::approval::{self, Request};
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::{Difference, differences, rule_text};
-use crate::shared::output::{SEE_RECOVERY, count, size};
+use crate::shared::output::{SEE_RECOVERY, count, exact_time, labelled, size};
 use crate::shared::progress::spinner;
 use crate::shared::question::confirm_plan;
 use crate::shared::recipient::Recipient;

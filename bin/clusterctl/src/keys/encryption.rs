@@ -8,8 +8,7 @@ use proto::{ErrorCode, Failure, TenantName};
 use serde_json::{Value, json};
 
 use super::names;
-use crate::incident::quantity_json;
-use crate::shared::output::{note, table};
+use crate::shared::output::{note, quantity_json, table};
 use crate::shared::progress;
 use crate::shared::question::ask;
 use crate::shared::session::Session;

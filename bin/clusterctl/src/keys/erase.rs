@@ -16,14 +16,12 @@ use super::copies::Copies;
 use super::encryption::Census;
 use super::names;
 use super::rotate::{self, Pace};
-use crate::incident::{labelled, quantity_text};
 use crate::shared::approval::Request;
 use crate::shared::key_file::KeyFile;
-use crate::shared::output::note;
+use crate::shared::output::{labelled, note, quantity_text, time};
 use crate::shared::progress;
 use crate::shared::question::confirm_plan;
 use crate::shared::session::Session;
-use crate::status::time;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {

@@ -11,14 +11,12 @@ use os::rng::OsRng;
 use serde_json::json;
 
 use super::{names, rotate};
-use crate::incident::labelled;
 use crate::shared::exit::EXIT_NOT_WHOLE;
 use crate::shared::key_file::KeyFile;
-use crate::shared::output::{count, note, table};
+use crate::shared::output::{count, labelled, note, table, time};
 use crate::shared::progress;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
-use crate::status::time;
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true)]

@@ -9,16 +9,15 @@ use proto::time::Period;
 use proto::{ErrorCode, Failure, Timestamp, wire};
 use serde_json::json;
 
-use crate::incident::{exact_time, restore};
+use crate::incident::restore;
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::{applied_settings, refuse_later_settings};
 use crate::shared::object_path::Path;
-use crate::shared::output::{Format, PagedTable, SEE_RECOVERY, count, line, note, size};
+use crate::shared::output::{Format, PagedTable, SEE_RECOVERY, count, exact_time, line, note, size, time};
 use crate::shared::progress::{counter, spinner};
 use crate::shared::question::{ask, warn};
 use crate::shared::recipient::Recipient;
 use crate::shared::session::Session;
-use crate::status::time;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {

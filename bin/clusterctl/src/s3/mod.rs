@@ -21,9 +21,8 @@ use crate::keys::{encryption, sealing, tenant};
 use crate::shared::approval::{self, Request, Submitted};
 use crate::shared::key_file::KeyFile;
 use crate::shared::loss_limits::{self, Consequence, LossLimits};
-use crate::shared::output::{note, table};
+use crate::shared::output::{note, table, time};
 use crate::shared::session::Session;
-use crate::status::time;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {

@@ -10,9 +10,8 @@ use proto::time::Period;
 use proto::{BucketName, wire};
 use serde_json::{Value, json};
 
-use super::output::{count, size, table};
+use super::output::{count, size, table, time};
 use super::session::Session;
-use crate::status::time;
 
 /// The characters of a setting in the text. JSON has all.
 const SETTING_CHARS_MAX: usize = 300;

@@ -5,8 +5,8 @@ use proto::public::SEPARATOR;
 use proto::{BucketName, wire};
 use serde_json::{Value, json};
 
+use super::output::labelled;
 use super::session::Session;
-use crate::incident::labelled;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {

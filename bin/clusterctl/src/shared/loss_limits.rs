@@ -9,9 +9,8 @@ use proto::{ErrorCode, Failure, TenantName, TypedSize, wire};
 use serde_json::{Value, json};
 
 use super::arguments::Limit;
-use super::output::{count, size};
+use super::output::{count, quantity_json, quantity_text, size};
 use super::session::Session;
-use crate::incident::{quantity_json, quantity_text};
 
 /// Limits on deleted data on the command line.
 #[derive(Clone, Copy, Debug, clap::Args)]

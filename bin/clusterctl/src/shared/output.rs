@@ -7,7 +7,7 @@ use client::GetError;
 use comfy_table::{CellAlignment, Table};
 pub(crate) use monitor::text::{count, duration, health, size};
 use proto::text::with_causes;
-use proto::{printable, wire};
+use proto::{Timestamp, printable, wire};
 use serde_json::{Value, json};
 
 /// Ends a message about data that a command cannot reach.
@@ -166,9 +166,34 @@ pub(crate) fn volumes(volumes: &[wire::Volume]) -> Value {
     volumes.iter().map(one).collect()
 }
 
+/// A point in time as text; empty for 0.
+pub(crate) fn time(millis: u64) -> String {
+    if millis == 0 { String::new() } else { Timestamp::from_millis(millis).to_string() }
+}
+
+/// A time in RFC 3339, with its milliseconds if it has any. A restore to the whole second would undo too much.
+pub(crate) fn exact_time(time_ms: u64) -> String {
+    Timestamp::from_millis(time_ms).to_exact_string()
+}
+
+/// `3 versions, 2 KiB`.
+pub(crate) fn quantity_text(quantity: wire::Quantity) -> String {
+    format!("{}, {}", count(quantity.versions, "version"), size(quantity.bytes))
+}
+
+pub(crate) fn quantity_json(quantity: wire::Quantity) -> Value {
+    json!({ "versions": quantity.versions, "bytes": quantity.bytes })
+}
+
+/// A line with a label in its first column. The text may come from an intruder, so its control characters are escaped.
+pub(crate) fn labelled(label: &str, text: &str) -> String {
+    format!("{label:<10}{}", printable(text))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::arguments::parse_time;
 
     /// The table has one header. Columns keep their width unless a cell needs more, and no cell contains a line break.
     #[test]
@@ -186,5 +211,13 @@ mod tests {
     fn cells_are_escaped() {
         let text = table(&["reason"], &[], vec![vec!["\u{1b}[2Jgone\nnew line".to_owned()]]);
         assert_eq!(text, " reason\n \\u{1b}[2Jgone\\nnew line");
+    }
+
+    /// A time that a command prints can be typed again, and means the same millisecond.
+    #[test]
+    fn times_read_back() {
+        for ms in [1_798_242_000_000, 1_798_241_999_999, 1_798_242_000_007] {
+            assert_eq!(parse_time(&exact_time(ms)), Ok(Timestamp::from_millis(ms)));
+        }
     }
 }

@@ -6,9 +6,8 @@ use monitor::space::quota_percent;
 use os::Host;
 use proto::{ErrorCode, TenantName, wire};
 
-use super::output::{count, note};
+use super::output::{count, exact_time, note};
 use super::session::Session;
-use crate::incident::exact_time;
 
 /// Only operators see tenants and their keys, so other callers get no warnings.
 pub(crate) struct Recipient {

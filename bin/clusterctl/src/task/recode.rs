@@ -11,10 +11,9 @@ use proto::{BucketName, ProfileName, wire};
 use serde_json::{Value, json};
 
 use super::{TaskOptions, watch};
-use crate::incident::labelled;
 use crate::prove;
 use crate::shared::approval::Request;
-use crate::shared::output::{count, duration, size, tolerance};
+use crate::shared::output::{count, duration, labelled, size, tolerance};
 use crate::shared::question::ask;
 use crate::shared::session::Session;
 

@@ -8,9 +8,9 @@ use proto::TenantName;
 use proto::wire::TenantKey;
 use serde_json::{Value, json};
 
-use crate::incident::labelled;
 use crate::keys::tenant::{import, rewrapped};
 use crate::shared::key_file::KeyFile;
+use crate::shared::output::labelled;
 use crate::shared::session::Session;
 
 /// A key that cannot be had does not stop the restore, since an intruder may have invented it. Only its objects fail.

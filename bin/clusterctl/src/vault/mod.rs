@@ -27,8 +27,7 @@ use proto::{BucketName, Identity, OperatorName, printable};
 
 pub(crate) use self::follow::only_profile;
 pub(crate) use self::take_over::review as review_take_over;
-use crate::incident::exact_time;
-use crate::shared::output::note;
+use crate::shared::output::{exact_time, note};
 use crate::shared::session::Session;
 use crate::shared::{approval, progress};
 

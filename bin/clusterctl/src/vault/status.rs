@@ -12,9 +12,8 @@ use proto::wire::{self, BucketPoint, Collection, CopyStatus, SitePhase, SitesSta
 use proto::{BucketName, Timestamp, printable};
 use serde_json::{Value, json};
 
-use crate::incident::exact_time;
 use crate::shared::exit::EXIT_NOT_WHOLE;
-use crate::shared::output::{Format, PagedTable, count, duration, line, size};
+use crate::shared::output::{Format, PagedTable, count, duration, exact_time, line, size};
 use crate::shared::session::Session;
 
 /// The buckets that are named without `--all`.

@@ -11,10 +11,9 @@ use proto::wire::{self, CopyHead, Point, SitePhase};
 use proto::{Timestamp, printable};
 use serde_json::{Value, json};
 
-use crate::incident::exact_time;
 use crate::shared::approval::Request;
 use crate::shared::arguments::parse_time;
-use crate::shared::output::{count, note, size, table};
+use crate::shared::output::{count, exact_time, note, size, table};
 use crate::shared::question::ask;
 use crate::shared::session::Session;
 

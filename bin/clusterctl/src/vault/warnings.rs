@@ -7,9 +7,8 @@ use os::Host;
 use proto::time::Period;
 use proto::{ErrorCode, wire};
 
-use crate::incident::exact_time;
 use crate::shared::bucket_settings::rule_text;
-use crate::shared::output::{count, size};
+use crate::shared::output::{count, exact_time, size};
 
 /// Further expiry rules of one bucket are only counted.
 const RULES_MAX: usize = 3;
