@@ -20,6 +20,7 @@ use serde_json::json;
 use crate::shared::output::{count, note, size, time};
 use crate::shared::question::confirm_period;
 use crate::shared::session::Session;
+use crate::shared::verbs::refuse_verb;
 pub(crate) use drill::tenant_keys;
 use place::Place;
 
@@ -83,7 +84,7 @@ pub(crate) struct Backup {
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<std::process::ExitCode> {
     match command {
         Command::BackupKey { file } => {
-            crate::cli::refuse_verb(&file)?;
+            refuse_verb(&file)?;
             make_key(session, &file)?;
         }
         Command::Backup(arguments) => back_up(session, &arguments).await?,

@@ -1,30 +1,11 @@
 //! Answers a wrong word with the commands that the operator may have meant.
 
-use std::path::Path;
-
-use anyhow::ensure;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::catalogue::{self, Scope};
 use super::words::{Words, descendants};
+use crate::shared::verbs::{SYNONYMS, is_close};
 
-/// Words that operators take for each other.
-const SYNONYMS: [&[&str]; 14] = [
-    &["ls", "list", "members", "revoked", "points"],
-    &["rm", "remove", "delete", "revoke", "forget"],
-    &["create", "add", "new", "generate", "invite"],
-    &["status", "show", "info", "stat", "ls"],
-    &["verify", "check", "prove", "drill"],
-    &["thaw", "unfreeze"],
-    &["cancel", "stop", "abort", "end"],
-    &["replace", "swap"],
-    &["rotate", "renew"],
-    &["put", "upload", "cp"],
-    &["get", "download", "cp"],
-    &["usage", "df", "du"],
-    &["suspend", "disable"],
-    &["resume", "enable", "continue"],
-];
 /// Commands that operators guess, each with the command that does the job.
 const GUESSES: [(&str, &str); 12] = [
     ("rebalance start", "rebalance"),
@@ -41,11 +22,6 @@ const GUESSES: [(&str, &str); 12] = [
     ("approve list", "approve"),
 ];
 const HINTS_MAX: usize = 8;
-
-/// Allows one typing error, but none in words of up to three letters, which would match too many commands.
-fn is_close(typed: &str, name: &str) -> bool {
-    strsim::osa_distance(typed, name) <= usize::from(name.len().max(typed.len()) > 3)
-}
 
 pub(super) fn add(grammar: &clap::Command, words: &Words<'_>, mut error: clap::Error) -> clap::Error {
     let Some(typed) = words.next().map(str::to_lowercase) else { return error };
@@ -93,15 +69,4 @@ fn similar(grammar: &clap::Command, words: &Words<'_>, typed: &str) -> Vec<Strin
     // The verb of another noun is no help.
     found.retain(|(path, _)| path.starts_with(&words.path) || path.len() == 1 && path[0] == typed);
     found.iter().take(HINTS_MAX).map(|(path, _)| path.join(" ")).collect()
-}
-
-/// A mistyped or guessed subcommand must not create a key file of its name.
-pub(crate) fn refuse_verb(file: &Path) -> anyhow::Result<()> {
-    let word = file.to_string_lossy();
-    let mut verbs = SYNONYMS.into_iter().flatten().chain(&["merge", "export", "import", "help"]);
-    ensure!(
-        !(word.chars().all(char::is_alphabetic) && verbs.any(|verb| is_close(&word.to_lowercase(), verb))),
-        "{word} is no subcommand: see --help; for a new key file of this name, write ./{word}"
-    );
-    Ok(())
 }

@@ -21,7 +21,6 @@ use clap::error::ErrorKind;
 
 pub(crate) use commands::{Arguments, Command};
 pub(crate) use dispatch::run;
-pub(crate) use hints::refuse_verb;
 use words::Words;
 
 /// Parses a command line that begins with the program's name. Also returns a notice for the operator, if there is one.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::catalogue::{COMMANDS, GROUPS, Scope, entry};
 use super::help::grammar;
 use super::words::descendants;
+use crate::shared::verbs::refuse_verb;
 
 /// The parsed command with its notice, or the refusal. Text in single quotes is one word.
 fn parse(line: &str) -> Result<(String, Option<String>), String> {
@@ -152,6 +153,6 @@ fn a_wrong_word_gets_the_right_one() {
     for (word, is_file) in
         [("rotat", false), ("List", false), ("ls", false), ("./list", true), ("key", true), ("s3.key", true)]
     {
-        assert_eq!(super::refuse_verb(word.as_ref()).is_ok(), is_file, "{word}");
+        assert_eq!(refuse_verb(word.as_ref()).is_ok(), is_file, "{word}");
     }
 }

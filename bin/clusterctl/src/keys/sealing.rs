@@ -17,6 +17,7 @@ use crate::shared::output::{count, labelled, note, table, time};
 use crate::shared::progress;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
+use crate::shared::verbs::refuse_verb;
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true)]
@@ -64,7 +65,7 @@ struct Removal {
 pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<ExitCode> {
     match (arguments.file, arguments.command) {
         (Some(file), None) => {
-            crate::cli::refuse_verb(&file)?;
+            refuse_verb(&file)?;
             crate::shared::secret::create(&file)?;
             note(
                 "this file has the format of 0.2; for tenant keys, rotate it, or use `clusterctl s3 sealing-key create FILE`",

@@ -19,3 +19,4 @@ pub(crate) mod resume;
 pub(crate) mod secret;
 pub(crate) mod session;
 pub(crate) mod signals;
+pub(crate) mod verbs;
