@@ -3,10 +3,12 @@
 // A tool for operators: it reads files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod audit;
 mod backup;
 mod bench;
 mod busy;
 mod can_stop;
+mod cert;
 mod cli;
 mod device;
 mod energy;
@@ -14,6 +16,7 @@ mod health;
 mod import;
 mod incident;
 mod keys;
+mod lock;
 mod maintenance;
 mod names;
 mod node_limits;
@@ -25,6 +28,7 @@ mod profile;
 mod protect;
 mod prove;
 mod rate_limit;
+mod recode;
 mod s3;
 mod scrub;
 mod shared;

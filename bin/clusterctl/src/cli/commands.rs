@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 use proto::{BucketName, ProfileName, TenantName, wire};
 
-use crate::prove::moved::MoveOptions;
 use crate::shared::arguments::Rate;
 use crate::shared::{approval, bucket_settings, exposure, loss_limits};
 use crate::task::Deletion;
+use crate::task::moved::MoveOptions;
 use crate::{
-    backup, bench, busy, can_stop, import, incident, keys, maintenance, names, node_limits, object, offline,
-    plan, portal, profile, protect, prove, rate_limit, s3, scrub, task, upgrade, upload, usage, vault,
-    whatif,
+    audit, backup, bench, busy, can_stop, cert, import, incident, keys, lock, maintenance, names,
+    node_limits, object, offline, plan, portal, profile, protect, prove, rate_limit, recode, s3, scrub,
+    upgrade, upload, usage, vault, whatif,
 };
 
 const SHARED: &str = "Options of all commands";
@@ -70,7 +70,7 @@ pub(crate) enum Command {
     Disk(DiskCommand),
     /// Give stored data another erasure code, in place. Shows the plan, asks, waits, and proves the result.
     #[command(after_help = "To pause, resume, limit or cancel it: clusterctl task")]
-    Recode(task::recode::Arguments),
+    Recode(recode::Arguments),
     /// Rebalance the disks: move slots from full disks to empty ones. Shows the plan, asks, and waits.
     #[command(args_conflicts_with_subcommands = true)]
     Rebalance {
@@ -119,14 +119,14 @@ pub(crate) enum Command {
     Upload(upload::Command),
     /// Retentions and legal holds, which keep objects from being deleted.
     #[command(subcommand)]
-    Lock(protect::lock::Command),
+    Lock(lock::Command),
     /// Show or change how the cluster protects stored data.
     Protect(protect::Arguments),
     /// Approve the request of another operator, or list the pending requests.
     Approve(approval::Arguments),
     /// The audit log of administrative actions.
     #[command(subcommand)]
-    Audit(protect::audit::Command),
+    Audit(audit::Command),
     /// The copy at a second site: recovery points, restores, take-over and failback.
     #[command(subcommand)]
     Vault(vault::Command),
@@ -135,7 +135,7 @@ pub(crate) enum Command {
     Import(import::Command),
     /// Revoke certificates.
     #[command(subcommand)]
-    Cert(protect::cert::Command),
+    Cert(cert::Command),
     /// Measure the cluster's speed for a few seconds, with temporary objects.
     Bench(bench::Arguments),
     /// Inspect and verify disks that no daemon serves, and save objects from them.

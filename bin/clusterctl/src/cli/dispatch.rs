@@ -15,9 +15,9 @@ use super::help;
 use crate::shared::session::Session;
 use crate::shared::{approval, bucket_settings, exposure, loss_limits, output};
 use crate::{
-    backup, bench, busy, can_stop, device, energy, health, import, incident, keys, maintenance, names,
-    node_limits, object, offline, plan, portal, profile, protect, prove, rate_limit, s3, scrub, status, task,
-    topology, upgrade, upload, usage, vault, whatif,
+    audit, backup, bench, busy, can_stop, cert, device, energy, health, import, incident, keys, lock,
+    maintenance, names, node_limits, object, offline, plan, portal, profile, protect, prove, rate_limit,
+    recode, s3, scrub, status, task, topology, upgrade, upload, usage, vault, whatif,
 };
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
@@ -36,7 +36,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Meta(command) => return meta(session, command).await,
         Command::Whatif(arguments) => whatif::run(session, &arguments).await?,
         Command::Plan(arguments) => return plan::run(session, &arguments).await,
-        Command::Recode(arguments) => return task::recode::run(session, &arguments).await,
+        Command::Recode(arguments) => return recode::run(session, &arguments).await,
         Command::Prove(arguments) => return prove::run(session, arguments).await,
         Command::Energy => energy::run(session).await?,
         Command::Upgrade(command) => upgrade::run(session, command).await?,
@@ -48,13 +48,13 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::S3(command) => return s3::run(session, command).await,
         Command::Object(command) => return object::run(session, &command).await,
         Command::Upload(command) => return upload::run(session, &command).await,
-        Command::Lock(command) => protect::lock::run(session, command).await?,
+        Command::Lock(command) => lock::run(session, command).await?,
         Command::Protect(arguments) => protect::run(session, &arguments).await?,
         Command::Approve(arguments) => approval::run(session, &arguments).await?,
-        Command::Audit(command) => protect::audit::run(session, command).await?,
+        Command::Audit(command) => audit::run(session, command).await?,
         Command::Vault(command) => return vault::run(session, command).await,
         Command::Import(command) => return import::run(session, command).await,
-        Command::Cert(command) => protect::cert::run(session, command).await?,
+        Command::Cert(command) => cert::run(session, command).await?,
         Command::Bench(arguments) => return bench::run(session, &arguments).await,
         Command::Offline(command) => return offline::run(session, &command).await,
         Command::Manual { directory } => clap_mangen::generate_to(help::grammar(), directory)?,

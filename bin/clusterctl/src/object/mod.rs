@@ -9,6 +9,7 @@ mod remove;
 mod source;
 mod target;
 mod tree;
+mod undelete;
 
 use std::process::ExitCode;
 
@@ -35,7 +36,7 @@ pub(crate) enum Command {
     /// Delete objects. With --recursive: delete all objects below a prefix. A missing object is not an error.
     Rm(remove::Arguments),
     /// Restore deleted or replaced objects. Shows the plan, and asks unless it is one deleted object.
-    Undelete(crate::protect::undelete::Arguments),
+    Undelete(undelete::Arguments),
     /// Show the place of each shard of an object, and the reason for it.
     Explain {
         /// BUCKET/KEY.
@@ -53,7 +54,7 @@ pub(crate) async fn run(session: &Session, command: &Command) -> anyhow::Result<
         Command::Put(arguments) => return put::run(session, arguments).await,
         Command::Get(arguments) => return get::run(session, arguments).await,
         Command::Rm(arguments) => return remove::run(session, arguments).await,
-        Command::Undelete(arguments) => return crate::protect::undelete::run(session, arguments).await,
+        Command::Undelete(arguments) => return undelete::run(session, arguments).await,
         Command::Ls(arguments) => list::run(session, arguments).await?,
         Command::Stat { object } => stat(session, object).await?,
         Command::Explain { object } => explain::run(session, object).await?,

@@ -1,7 +1,6 @@
 //! `clusterctl prove`: checks that all data is readable, and signs the result.
 
-pub(crate) mod moved;
-mod text;
+pub(crate) mod text;
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -159,7 +158,7 @@ fn exit_status(verdict: Verdict) -> ExitCode {
     }
 }
 
-async fn make(
+pub(crate) async fn make(
     session: &Session,
     options: Options,
     file: Option<&ProgressFile<'_>>,
@@ -209,7 +208,7 @@ pub(crate) fn check_new(path: &Path) -> anyhow::Result<()> {
 }
 
 /// Writes the report, if a file is wanted. A failure is printed and returns false, so that the result is still shown.
-fn save(signed: &SignedReport, path: Option<&Path>) -> bool {
+pub(crate) fn save(signed: &SignedReport, path: Option<&Path>) -> bool {
     let write = |path: &Path| {
         let text = serde_json::to_string_pretty(signed)? + "\n";
         ensure!(new_file::write(path, text.as_bytes())? == Finished::Done, "{} exists", path.display());

@@ -6,7 +6,7 @@ use proto::{Timestamp, printable};
 use crate::shared::output::{count, size, tolerance};
 
 /// The findings, and then the summary.
-pub(super) fn of(report: &Report) -> String {
+pub(crate) fn of(report: &Report) -> String {
     let counts = &report.counts;
     let mut lines: Vec<_> = report.findings.iter().flat_map(finding).collect();
     let short = counts.extents_degraded.saturating_add(counts.extents_unreadable);

@@ -7,9 +7,9 @@ use proto::{BucketName, ByteSize, DiskId, NodeId, TenantName, printable, wire};
 use serde_json::{Value, json};
 use wire::{Duty, TaskKind};
 
+use super::moved::{MoveOptions, MoveProof};
 use super::watch::watch;
 use super::{Deletion, Job, TaskOptions, to_json, unit};
-use crate::prove::moved::{MoveOptions, MoveProof};
 use crate::shared::approval;
 use crate::shared::output::{count, duration, size};
 use crate::shared::question::confirm_plan;

@@ -6,8 +6,8 @@
 mod begin;
 mod job;
 mod list;
+pub(crate) mod moved;
 mod progress;
-pub(crate) mod recode;
 mod replace;
 mod watch;
 
@@ -20,6 +20,7 @@ pub(crate) use replace::replace;
 pub(crate) use watch::watch;
 
 use crate::incident::restore;
+use crate::recode;
 use crate::shared::arguments::Rate;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
@@ -34,10 +35,10 @@ pub(crate) struct TaskOptions {
     pub(crate) dry_run: bool,
     /// Do not ask for confirmation.
     #[arg(long, short)]
-    yes: bool,
+    pub(crate) yes: bool,
     /// The rate at which all nodes together may copy or read, for example 200MB/s. 0 means the cluster's default.
     #[arg(long, value_name = "RATE")]
-    limit: Option<Rate>,
+    pub(crate) limit: Option<Rate>,
     /// Do not wait until it is done.
     #[arg(long)]
     pub(crate) no_wait: bool,

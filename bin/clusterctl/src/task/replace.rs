@@ -16,10 +16,10 @@ use serde_json::json;
 use wire::{Duty, TaskKind};
 
 use super::begin::begin_or_find;
+use super::moved::{MoveOptions, MoveProof};
 use super::to_json;
 use super::watch::watch;
 use crate::device;
-use crate::prove::moved::{MoveOptions, MoveProof};
 use crate::shared::output::{count, health};
 use crate::shared::session::Session;
 

@@ -318,7 +318,7 @@ pub(super) async fn audit(session: &Session) -> anyhow::Result<()> {
     super::read_vault(&cluster, 0).await?;
     let mut rows = Rows::new(&cluster, &Collection::default(), OPEN_POINT, None);
     while let Some(row) = rows.next().await? {
-        let record = crate::protect::audit::Line::of(wire::AuditRecord::decode(row.record)?);
+        let record = crate::audit::Line::of(wire::AuditRecord::decode(row.record)?);
         if !line(&serde_json::to_string(&record)?) {
             break;
         }

@@ -9,9 +9,10 @@ use proof::Options;
 use proto::wire;
 use serde_json::{Value, json};
 
+use super::TaskOptions;
+use crate::prove;
 use crate::shared::output;
 use crate::shared::session::Session;
-use crate::task::TaskOptions;
 
 /// The number of stripes that are read.
 const SAMPLE: u64 = 1000;
@@ -44,7 +45,7 @@ impl MoveOptions {
         if self.no_proof || self.task.no_wait || self.task.dry_run {
             return Ok(None);
         }
-        self.report.as_deref().map(super::check_new).transpose()?;
+        self.report.as_deref().map(prove::check_new).transpose()?;
         let is_whole =
             |group: &&wire::Group| group.slots.iter().all(|slot| slot.state() == wire::SlotState::Whole);
         let epochs =
@@ -88,14 +89,14 @@ impl MoveProof {
         let made = async {
             let groups =
                 Some(admin.map().await?.groups.iter().filter(has_moved).map(|group| group.id).collect());
-            super::make(session, Options { groups, sample: Some(SAMPLE), ..Options::default() }, None).await
+            prove::make(session, Options { groups, sample: Some(SAMPLE), ..Options::default() }, None).await
         };
         let signed = made.await.inspect_err(output::complain).ok();
         json["proof"] = json!(signed);
         let Some(signed) = signed else {
             return "\nthe moved data is not checked; next: clusterctl prove".to_owned();
         };
-        super::save(&signed, self.report.as_deref());
-        format!("\n\n{}", super::text::of(&signed.report))
+        prove::save(&signed, self.report.as_deref());
+        format!("\n\n{}", prove::text::of(&signed.report))
     }
 }

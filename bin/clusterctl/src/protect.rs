@@ -1,9 +1,4 @@
-//! `clusterctl protect`, and the other commands that protect stored data.
-
-pub(crate) mod audit;
-pub(crate) mod cert;
-pub(crate) mod lock;
-pub(crate) mod undelete;
+//! `clusterctl protect`: shows or changes how the cluster protects stored data.
 
 use anyhow::{Context, bail, ensure};
 use proto::limits::UNWITNESSED_MS_MAX;

@@ -10,12 +10,12 @@ use proto::wire::change_request::Change;
 use proto::{BucketName, ProfileName, wire};
 use serde_json::{Value, json};
 
-use super::{TaskOptions, watch};
 use crate::prove;
 use crate::shared::approval::Request;
 use crate::shared::output::{count, duration, labelled, size, tolerance};
 use crate::shared::question::ask;
 use crate::shared::session::Session;
+use crate::task::{self, TaskOptions, watch};
 
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("data").required(true))]
@@ -112,23 +112,23 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         request.task.context("the recoding has begun; run the same command again to watch it")?
     };
     if options.dry_run || options.no_wait {
-        let pace = super::pace(&tasks, task.id);
-        result["task"] = super::to_json(&task, pace);
+        let pace = task::pace(&tasks, task.id);
+        result["task"] = task::to_json(&task, pace);
         session.format.print(&result, || {
             format!(
                 "task {}\nfor the proof at its end: clusterctl prove --recoding {}",
-                super::line(&task, pace),
+                task::line(&task, pace),
                 task.id
             )
         });
         return Ok(ExitCode::SUCCESS);
     }
-    result["task"] = super::to_json(&watch(session, &admin, task.id).await?, None);
+    result["task"] = task::to_json(&watch(session, &admin, task.id).await?, None);
     prove::after_recoding(session, task.id, arguments.report.as_deref(), result).await
 }
 
 /// The order and the old extents of a recoding; `None` for other tasks.
-pub(super) fn to_json(task: &wire::Task) -> Option<Value> {
+pub(crate) fn to_json(task: &wire::Task) -> Option<Value> {
     let order = task.recode()?;
     let [from, tenant, bucket] =
         [&order.from, &order.tenant, &order.bucket].map(|name| Some(name).filter(|name| !name.is_empty()));
