@@ -3,10 +3,10 @@
 // A tool for operators: it reads files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod approve;
 mod audit;
 mod backup;
 mod bench;
-mod busy;
 mod can_stop;
 mod cert;
 mod cli;
@@ -14,11 +14,8 @@ mod device;
 mod energy;
 mod health;
 mod import;
-mod incident;
-mod keys;
 mod lock;
 mod maintenance;
-mod names;
 mod node_limits;
 mod object;
 mod offline;
@@ -27,13 +24,13 @@ mod portal;
 mod profile;
 mod protect;
 mod prove;
-mod rate_limit;
 mod recode;
 mod s3;
 mod scrub;
 mod shared;
 mod status;
 mod task;
+mod tenant;
 mod topology;
 mod upgrade;
 mod upload;

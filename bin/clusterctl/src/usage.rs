@@ -316,7 +316,7 @@ pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Re
         let tenants = match &arguments.name {
             Some(name) => vec![name.clone()],
             None => {
-                let tenants = crate::names::selected_tenants(session, &cluster.admin()).await?;
+                let tenants = crate::tenant::selected_tenants(session, &cluster.admin()).await?;
                 tenants.into_iter().map(|tenant| tenant.name.parse()).collect::<Result<_, _>>()?
             }
         };
@@ -326,7 +326,7 @@ pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Re
         }
     } else {
         all.extend(
-            crate::names::selected_tenants(session, &cluster.admin())
+            crate::tenant::selected_tenants(session, &cluster.admin())
                 .await?
                 .into_iter()
                 .map(Usage::of_tenant),

@@ -10,9 +10,8 @@ use crate::shared::{approval, bucket_settings, exposure, loss_limits};
 use crate::task::Deletion;
 use crate::task::moved::MoveOptions;
 use crate::{
-    audit, backup, bench, busy, can_stop, cert, import, incident, keys, lock, maintenance, names,
-    node_limits, object, offline, plan, portal, profile, protect, prove, rate_limit, recode, s3, scrub,
-    upgrade, upload, usage, vault, whatif,
+    audit, backup, bench, can_stop, cert, import, lock, maintenance, node_limits, object, offline, plan,
+    portal, profile, protect, prove, recode, s3, scrub, tenant, upgrade, upload, usage, vault, whatif,
 };
 
 const SHARED: &str = "Options of all commands";
@@ -298,7 +297,7 @@ pub(crate) enum MetaCommand {
     /// Create the cluster: once, when its metadata servers run for the first time.
     Bootstrap {
         /// All metadata servers, as ID=HOST:PORT.
-        #[arg(required = true, value_parser = names::parse_member)]
+        #[arg(required = true, value_parser = tenant::parse_member)]
         members: Vec<wire::Member>,
     },
     /// List the metadata servers.
@@ -306,7 +305,7 @@ pub(crate) enum MetaCommand {
     /// Add a running server with an empty data directory. It begins as a learner and then becomes a voter.
     Add {
         /// The server as ID=HOST:PORT. The id must never have been used before.
-        #[arg(value_parser = names::parse_member)]
+        #[arg(value_parser = tenant::parse_member)]
         member: wire::Member,
     },
     /// Remove a server permanently. Its id is never used again.
@@ -345,7 +344,7 @@ pub(crate) enum TenantCommand {
         #[arg(value_name = "TENANT")]
         name: TenantName,
         #[command(flatten)]
-        limits: rate_limit::RateLimits,
+        limits: tenant::limit::RateLimits,
         #[command(flatten)]
         losses: loss_limits::LossLimits,
     },
@@ -367,21 +366,21 @@ pub(crate) enum TenantCommand {
         deletion: Deletion,
     },
     /// Erase a tenant's encryption keys, so that its encrypted objects become unreadable. It takes two operators.
-    Erase(keys::erase::Arguments),
+    Erase(tenant::erase::Arguments),
     /// List the tenants.
     Ls,
     /// Show the requests, bytes and waiting time of the busiest tenants in the last minute.
-    Busy(busy::Arguments),
+    Busy(tenant::busy::Arguments),
     /// Stop an attack: refuse the writes and deletes of a tenant, and stop its expiry and purge. Reads go on.
-    Freeze(incident::freeze::Tenants),
+    Freeze(tenant::freeze::Tenants),
     /// End the freeze and the alarm of a tenant. The grace period of its deleted versions begins anew.
-    Thaw(incident::freeze::Tenants),
+    Thaw(tenant::freeze::Tenants),
     /// Report the changes of a tenant's objects, settings, locks and keys since a time, and who made them.
-    Incident(incident::report::Arguments),
+    Incident(tenant::incident::Arguments),
     /// Put a tenant's objects, versions, tags and settings back as they were at a time. Shows the plan, asks, and waits.
-    Restore(incident::restore::Arguments),
+    Restore(tenant::restore::Arguments),
     /// Destroy a tenant's deleted versions before their grace period is over. Shows the plan, and asks.
-    Purge(incident::purge::Arguments),
+    Purge(tenant::purge::Arguments),
 }
 
 #[derive(Debug, Subcommand)]

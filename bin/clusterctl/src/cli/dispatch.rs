@@ -15,9 +15,9 @@ use super::help;
 use crate::shared::session::Session;
 use crate::shared::{approval, bucket_settings, exposure, loss_limits, output};
 use crate::{
-    audit, backup, bench, busy, can_stop, cert, device, energy, health, import, incident, keys, lock,
-    maintenance, names, node_limits, object, offline, plan, portal, profile, protect, prove, rate_limit,
-    recode, s3, scrub, status, task, topology, upgrade, upload, usage, vault, whatif,
+    audit, backup, bench, can_stop, cert, device, energy, health, import, lock, maintenance, node_limits,
+    object, offline, plan, portal, profile, protect, prove, recode, s3, scrub, status, task, tenant,
+    topology, upgrade, upload, usage, vault, whatif,
 };
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
@@ -107,7 +107,7 @@ async fn meta(session: &Session, command: MetaCommand) -> anyhow::Result<ExitCod
     match command {
         MetaCommand::Backups(command) => return backup::run(session, command).await,
         MetaCommand::Bootstrap { members } => {
-            return names::bootstrap(session, members).await.map(|()| ExitCode::SUCCESS);
+            return tenant::bootstrap(session, members).await.map(|()| ExitCode::SUCCESS);
         }
         MetaCommand::Ls => {}
         MetaCommand::Add { member: wire::Member { id, address, .. } } => {
@@ -118,38 +118,38 @@ async fn meta(session: &Session, command: MetaCommand) -> anyhow::Result<ExitCod
         }
         MetaCommand::Lead { id } => session.admin().await?.transfer_leader(MetaId(id)).await?,
     }
-    names::list_members(session).await.map(|()| ExitCode::SUCCESS)
+    tenant::list_members(session).await.map(|()| ExitCode::SUCCESS)
 }
 
 async fn tenant(session: &Session, command: TenantCommand) -> anyhow::Result<()> {
     match command {
-        TenantCommand::Create { name } => names::create_tenant(session, &name).await,
+        TenantCommand::Create { name } => tenant::create_tenant(session, &name).await,
         TenantCommand::Quota { name, limits } => usage::limit_tenant(session, &name, limits).await,
         TenantCommand::Limit { name, limits, losses } => {
-            rate_limit::run(session, &name, limits, losses).await
+            tenant::limit::run(session, &name, limits, losses).await
         }
         TenantCommand::Alarm { name, percent } => loss_limits::alarm(session, &name, percent).await,
-        TenantCommand::Rm { name, deletion } => names::remove_tenant(session, &name, &deletion).await,
-        TenantCommand::Erase(arguments) => keys::erase::run(session, &arguments).await,
-        TenantCommand::Ls => names::list_tenants(session).await,
-        TenantCommand::Busy(arguments) => busy::run(session, &arguments).await,
-        TenantCommand::Freeze(tenants) => incident::freeze::freeze(session, &tenants).await,
-        TenantCommand::Thaw(tenants) => incident::freeze::thaw(session, &tenants).await,
-        TenantCommand::Incident(arguments) => incident::report::run(session, &arguments).await,
-        TenantCommand::Restore(arguments) => incident::restore::run(session, &arguments).await,
-        TenantCommand::Purge(arguments) => incident::purge::run(session, &arguments).await,
+        TenantCommand::Rm { name, deletion } => tenant::remove_tenant(session, &name, &deletion).await,
+        TenantCommand::Erase(arguments) => tenant::erase::run(session, &arguments).await,
+        TenantCommand::Ls => tenant::list_tenants(session).await,
+        TenantCommand::Busy(arguments) => tenant::busy::run(session, &arguments).await,
+        TenantCommand::Freeze(tenants) => tenant::freeze::freeze(session, &tenants).await,
+        TenantCommand::Thaw(tenants) => tenant::freeze::thaw(session, &tenants).await,
+        TenantCommand::Incident(arguments) => tenant::incident::run(session, &arguments).await,
+        TenantCommand::Restore(arguments) => tenant::restore::run(session, &arguments).await,
+        TenantCommand::Purge(arguments) => tenant::purge::run(session, &arguments).await,
     }
 }
 
 async fn bucket(session: &Session, command: BucketCommand) -> anyhow::Result<()> {
     match command {
-        BucketCommand::Create { name, profile } => names::create_bucket(session, &name, &profile).await,
-        BucketCommand::Set { name, profile } => names::set_bucket_profile(session, &name, &profile).await,
+        BucketCommand::Create { name, profile } => tenant::create_bucket(session, &name, &profile).await,
+        BucketCommand::Set { name, profile } => tenant::set_bucket_profile(session, &name, &profile).await,
         BucketCommand::Quota { name, limits } => usage::limit_bucket(session, &name, limits).await,
-        BucketCommand::Rm { name, deletion } => names::remove_bucket(session, &name, &deletion).await,
+        BucketCommand::Rm { name, deletion } => tenant::remove_bucket(session, &name, &deletion).await,
         BucketCommand::Expiry(arguments) => bucket_settings::expiry(session, &arguments).await,
         BucketCommand::Public(arguments) => exposure::run(session, &arguments).await,
-        BucketCommand::Ls => names::list_buckets(session).await,
+        BucketCommand::Ls => tenant::list_buckets(session).await,
     }
 }
 

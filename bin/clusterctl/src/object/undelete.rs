@@ -9,7 +9,6 @@ use proto::time::Period;
 use proto::{ErrorCode, Failure, Timestamp, wire};
 use serde_json::json;
 
-use crate::incident::restore;
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::{applied_settings, refuse_later_settings};
 use crate::shared::object_path::Path;
@@ -18,6 +17,7 @@ use crate::shared::progress::{counter, spinner};
 use crate::shared::question::{ask, warn};
 use crate::shared::recipient::Recipient;
 use crate::shared::session::Session;
+use crate::tenant::restore;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {

@@ -1,5 +1,10 @@
 //! Access keys of S3 clients, and the check of encrypted objects.
 
+pub(crate) mod copies;
+pub(crate) mod encryption;
+pub(crate) mod rotate;
+mod sealing_key;
+pub(crate) mod tenant_key;
 mod verify;
 
 use std::path::PathBuf;
@@ -17,7 +22,6 @@ use proto::wire::{AccessKey, Grant, Right};
 use proto::{BucketName, Timestamp};
 use serde_json::{Value, json};
 
-use crate::keys::{encryption, sealing, tenant};
 use crate::shared::approval::{self, Request, Submitted};
 use crate::shared::key_file::KeyFile;
 use crate::shared::loss_limits::{self, Consequence, LossLimits};
@@ -30,10 +34,10 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Key(KeyCommand),
     /// Create or rotate the sealing key, which encrypts tenant keys and the secrets of access keys. Gateways and operators share it.
-    SealingKey(sealing::Arguments),
+    SealingKey(sealing_key::Arguments),
     /// The keys of tenants, which encrypt the keys of their objects.
     #[command(subcommand)]
-    TenantKey(tenant::Command),
+    TenantKey(tenant_key::Command),
     /// Show or require the encryption of objects.
     #[command(subcommand)]
     Encryption(encryption::Command),
@@ -144,8 +148,8 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Verify { bucket, resume } => {
             return verify::run(session, bucket.as_ref(), resume.as_deref()).await;
         }
-        Command::SealingKey(arguments) => return sealing::run(session, arguments).await,
-        Command::TenantKey(command) => return tenant::run(session, command).await,
+        Command::SealingKey(arguments) => return sealing_key::run(session, arguments).await,
+        Command::TenantKey(command) => return tenant_key::run(session, command).await,
         Command::Encryption(command) => encryption::run(session, command).await?,
         Command::Key(KeyCommand::Add(new)) => add(session, &new).await?,
         Command::Key(KeyCommand::Ls) => list(session).await?,

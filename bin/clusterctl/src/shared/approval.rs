@@ -85,7 +85,7 @@ impl Request {
         if let Change::EraseTenant(erase) = &request.change
             && request.signed.is_done()
         {
-            request.erasure = crate::keys::erase::next_command(session, erase).await?;
+            request.erasure = crate::tenant::erase::next_command(session, erase).await?;
         }
         Ok(request)
     }
@@ -265,11 +265,11 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     note(&format!("{} has signed, and you sign: {change}", signed.signers().join(" and ")));
     let plan = match &change {
         Change::TakeOver(take_over) => crate::vault::review_take_over(session, *take_over).await,
-        Change::Restore(restore) => crate::incident::restore::review(session, restore).await,
+        Change::Restore(restore) => crate::tenant::restore::review(session, restore).await,
         _ => Ok(String::new()),
     };
     plan.unwrap_or_else(|error| format!("the plan is not available: {error:#}")).lines().for_each(note);
-    crate::keys::review(session, &change).await?;
+    crate::approve::review(session, &change).await?;
     ask(session, arguments.yes, "sign it?", &format!("clusterctl approve {id} --yes"))?;
     Request::complete(session, &admin, admin.sign_change(signed.request).await?).await?.report(session)
 }

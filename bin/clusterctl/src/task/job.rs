@@ -4,7 +4,7 @@ use std::fmt;
 
 use proto::wire::{self, TaskKind};
 
-use crate::incident::restore;
+use crate::tenant::restore;
 
 #[derive(Clone, Copy)]
 pub(super) enum Job<'a> {

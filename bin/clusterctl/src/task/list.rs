@@ -8,10 +8,10 @@ use wire::{SitePhase, TaskKind, TaskState};
 
 use super::progress::progress;
 use super::{Job, kind_name, pace, to_json};
-use crate::incident::restore;
 use crate::shared::arguments::Rate;
 use crate::shared::output::{table, time};
 use crate::shared::session::Session;
+use crate::tenant::restore;
 
 /// Prints the running tasks, and the tasks that ended lately.
 ///

@@ -19,11 +19,11 @@ pub(crate) use list::{list, rebalance_status, scrubs, set, set_limit, set_rebala
 pub(crate) use replace::replace;
 pub(crate) use watch::watch;
 
-use crate::incident::restore;
 use crate::recode;
 use crate::shared::arguments::Rate;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
+use crate::tenant::restore;
 use job::Job;
 use wire::TaskKind;
 

@@ -8,7 +8,7 @@ use proto::TenantName;
 use proto::wire::TenantKey;
 use serde_json::{Value, json};
 
-use crate::keys::tenant::{import, rewrapped};
+use crate::s3::tenant_key::{import, rewrapped};
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::labelled;
 use crate::shared::session::Session;

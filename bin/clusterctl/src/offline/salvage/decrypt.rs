@@ -8,7 +8,7 @@ use keys::{KeyError, TenantKeychain};
 use proto::prost::Message;
 use proto::wire::{Encryption, PartSizes, S3Facts};
 
-use crate::keys::copies::Copies;
+use crate::s3::copies::Copies;
 
 /// Decrypts the stripes of one version, in their order. Segments span stripes, so some bytes come with the next stripe.
 pub(super) struct Decryption<'a> {

@@ -23,7 +23,7 @@ use keys::TenantKeychain;
 use proto::BucketName;
 
 use super::disks::{OfflineDisk, complain, open_all};
-use crate::keys::copies::Copies;
+use crate::s3::copies::Copies;
 use crate::shared::key_file::OptionalRing;
 use crate::shared::output::Format;
 use crate::shared::session::Session;

@@ -1,10 +1,17 @@
 //! Tenants, buckets and metadata servers.
 
+pub(crate) mod busy;
+pub(crate) mod erase;
+pub(crate) mod freeze;
+pub(crate) mod incident;
+pub(crate) mod limit;
+pub(crate) mod purge;
+pub(crate) mod restore;
+
 use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, ProfileName, TenantName, check_address, wire};
 use serde_json::{Value, json};
 
-use crate::rate_limit;
 use crate::shared::output::{exact_time, note, size, table, time, view};
 use crate::shared::session::Session;
 use crate::shared::{approval, exposure};
@@ -52,7 +59,7 @@ pub(crate) async fn list_tenants(session: &Session) -> anyhow::Result<()> {
                 t.objects.to_string(),
                 size(t.bytes),
                 time(t.created_ms),
-                t.rate_limit.map_or_else(|| "none".to_owned(), rate_limit::text),
+                t.rate_limit.map_or_else(|| "none".to_owned(), limit::text),
             ];
             [cells, Deleted::of(t).cells()].concat()
         };

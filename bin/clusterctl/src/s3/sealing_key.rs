@@ -10,7 +10,8 @@ use keys::{KeyId, SealingKeyRing};
 use os::rng::OsRng;
 use serde_json::json;
 
-use super::{names, rotate};
+use super::rotate;
+use crate::approve::names;
 use crate::shared::exit::EXIT_NOT_WHOLE;
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::{count, labelled, note, table, time};

@@ -1,12 +1,5 @@
 //! The commands for sealing keys and tenant keys. `docs/encryption.md` is their manual.
 
-pub(crate) mod copies;
-pub(crate) mod encryption;
-pub(crate) mod erase;
-mod rotate;
-pub(crate) mod sealing;
-pub(crate) mod tenant;
-
 use anyhow::Context;
 use keys::{KeyId, TenantKeychain};
 use proto::wire::change_request::Change;
@@ -14,6 +7,7 @@ use proto::wire::change_request::Change;
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::note;
 use crate::shared::session::Session;
+use crate::tenant::erase;
 
 /// Prepares the approval of a change of keys. The cluster cannot tell a wrap from garbage, so the second operator opens each one.
 pub(crate) async fn review(session: &Session, change: &Change) -> anyhow::Result<()> {
@@ -50,6 +44,6 @@ pub(crate) async fn review(session: &Session, change: &Change) -> anyhow::Result
 }
 
 /// The ids as operators type them.
-fn names(ids: impl IntoIterator<Item = u64>) -> Vec<String> {
+pub(crate) fn names(ids: impl IntoIterator<Item = u64>) -> Vec<String> {
     ids.into_iter().map(|id| KeyId(id).to_string()).collect()
 }

@@ -7,7 +7,7 @@ use proto::wire::{CountEncryptedReply, Quantity, TenantKeys};
 use proto::{ErrorCode, Failure, TenantName};
 use serde_json::{Value, json};
 
-use super::names;
+use crate::approve::names;
 use crate::shared::output::{note, quantity_json, table};
 use crate::shared::progress;
 use crate::shared::question::ask;
@@ -126,17 +126,17 @@ async fn status(session: &Session, counts: bool) -> anyhow::Result<()> {
 
 /// The versions, deleted versions and open uploads of a tenant, by their encryption.
 #[derive(Clone, Default)]
-pub(super) struct Census {
-    pub(super) under_keys: Quantity,
+pub(crate) struct Census {
+    pub(crate) under_keys: Quantity,
     /// Their tenant key is erased or missing.
-    pub(super) without_key: Quantity,
-    pub(super) legacy: Quantity,
-    pub(super) legacy_customer: Quantity,
-    pub(super) plain: Quantity,
+    pub(crate) without_key: Quantity,
+    pub(crate) legacy: Quantity,
+    pub(crate) legacy_customer: Quantity,
+    pub(crate) plain: Quantity,
 }
 
 impl Census {
-    pub(super) fn new(row: &TenantKeys, counted: &CountEncryptedReply) -> Self {
+    pub(crate) fn new(row: &TenantKeys, counted: &CountEncryptedReply) -> Self {
         let [legacy, legacy_customer, plain] =
             [counted.first_format, counted.with_customer_keys, counted.plain].map(Option::unwrap_or_default);
         let mut census = Self { legacy, legacy_customer, plain, ..Self::default() };
@@ -157,7 +157,7 @@ impl Census {
         ]
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         self.classes().into_iter().map(|(name, quantity)| (name, quantity_json(quantity))).collect()
     }
 }

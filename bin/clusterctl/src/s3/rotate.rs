@@ -22,34 +22,34 @@ use crate::shared::session::Session;
 
 /// The flags that a rotation and an erasure share.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
-pub(super) struct Pace {
+pub(crate) struct Pace {
     /// Wait this long for the gateways to get each change of the sealing key file.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     wait: u64,
     /// Do not ask.
     #[arg(long, short)]
-    pub(super) yes: bool,
+    pub(crate) yes: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct Arguments {
     /// After a restore or a take-over of older metadata: accept values under retired keys, and seal them with the newest key.
     #[arg(long)]
-    pub(super) after_restore: bool,
+    pub(crate) after_restore: bool,
     /// With --after-restore: also accept tenant keys that were erased later. That undoes their erasure.
     #[arg(long, requires = "after_restore")]
-    pub(super) revive_erased: bool,
+    pub(crate) revive_erased: bool,
     /// Give up the rotation to this key, whose file is lost, and go on from the key of your file.
     #[arg(long, value_name = "KEY", conflicts_with = "after_restore")]
-    pub(super) abandon: Option<KeyId>,
+    pub(crate) abandon: Option<KeyId>,
     /// Go on although the file does not open some tenant keys or access keys. They stay unusable.
     #[arg(long)]
-    pub(super) skip_unreadable: bool,
+    pub(crate) skip_unreadable: bool,
     #[command(flatten)]
-    pub(super) pace: Pace,
+    pub(crate) pace: Pace,
 }
 
-pub(super) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<()> {
     let mut file = KeyFile::configured(session)?;
     let (key, done) = rotate(session, &session.connect().await?, &mut file, arguments).await?;
     let value = json!({
@@ -69,7 +69,7 @@ pub(super) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
 
 /// Begins or continues a rotation, and returns its key. If a second operator is needed, it prints the request, and fails with
 /// [`Pending`](crate::shared::approval::Pending).
-pub(super) async fn rotate(
+pub(crate) async fn rotate(
     session: &Session,
     cluster: &Cluster<Host>,
     file: &mut KeyFile,

@@ -12,10 +12,10 @@ use proto::{ErrorCode, Failure, TenantName};
 use s3::TENANT_KEY_TTL;
 use serde_json::{Value, json};
 
-use super::copies::Copies;
-use super::encryption::Census;
-use super::names;
-use super::rotate::{self, Pace};
+use crate::approve::names;
+use crate::s3::copies::Copies;
+use crate::s3::encryption::Census;
+use crate::s3::rotate::{self, Pace};
 use crate::shared::approval::Request;
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::{labelled, note, quantity_text, time};
@@ -83,7 +83,7 @@ fn command(row: &TenantKeys) -> String {
 }
 
 /// The keys and the versions of a tenant.
-pub(super) struct Plan {
+pub(crate) struct Plan {
     row: TenantKeys,
     sealing: Sealing,
     census: Census,
@@ -91,7 +91,7 @@ pub(super) struct Plan {
 
 impl Plan {
     /// The plan for the keys that `is_meant` selects.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         cluster: &Cluster<Host>,
         name: &TenantName,
         is_meant: impl Fn(&TenantKey) -> bool,
@@ -132,7 +132,7 @@ impl Plan {
     }
 
     /// The plan that both operators read before they sign.
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let (name, keys) = (&self.row.tenant, names(self.row.keys.iter().map(|key| key.id)).join(", "));
         let seconds = TENANT_KEY_TTL.as_secs();
         let erased = match self.row.former_ids().len() {
@@ -332,8 +332,13 @@ async fn undo(session: &Session, cluster: &Cluster<Host>, arguments: &Arguments)
         let copy = arguments.copies.read(session, Some(name)).await?.pop().unwrap_or_default();
         for key in &erased {
             let rewrap = async {
-                super::tenant::rewrapped(cluster, &ring, name, copy.key(key.id).context("the copy lacks it")?)
-                    .await
+                crate::s3::tenant_key::rewrapped(
+                    cluster,
+                    &ring,
+                    name,
+                    copy.key(key.id).context("the copy lacks it")?,
+                )
+                .await
             };
             match rewrap.await {
                 Ok(key) => keys.push(key),

@@ -9,7 +9,7 @@ use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, TenantName, Timestamp, wire};
 use serde_json::{Value, json};
 
-use super::report::{LOOK_BACK_MS, earlier_changes};
+use super::incident::{LOOK_BACK_MS, earlier_changes};
 use crate::shared::approval::{self, Request};
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::{Difference, differences, rule_text};

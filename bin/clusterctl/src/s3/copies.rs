@@ -38,7 +38,7 @@ pub(crate) struct Copies {
 impl Copies {
     pub(crate) const FLAGS: &str = "--backup, --vault or --tenant-keys";
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.backup.is_none() && self.vault.is_none() && self.tenant_keys.is_none()
     }
 
@@ -76,7 +76,7 @@ impl Copies {
 }
 
 /// The text of an exported file, with one line for each wrap.
-pub(super) fn text(rows: &[TenantKeys]) -> String {
+pub(crate) fn text(rows: &[TenantKeys]) -> String {
     let mut text = HEADING.to_owned();
     for row in rows {
         for key in &row.keys {

@@ -4,7 +4,7 @@ use monitor::load::Rates;
 use proto::wire;
 use serde_json::{Value, json};
 
-use crate::names::selected_tenants;
+use super::selected_tenants;
 use crate::shared::output::{duration, size, table, view};
 use crate::shared::session::Session;
 
