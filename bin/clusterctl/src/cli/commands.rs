@@ -10,8 +10,8 @@ use crate::shared::{approval, bucket_settings, exposure, loss_limits};
 use crate::task::Deletion;
 use crate::task::moved::MoveOptions;
 use crate::{
-    audit, backup, bench, can_stop, cert, import, lock, maintenance, node_limits, object, offline, plan,
-    portal, profile, protect, prove, recode, s3, scrub, tenant, upgrade, upload, usage, vault, whatif,
+    audit, bench, can_stop, cert, import, lock, maintenance, meta, node, object, offline, plan, portal,
+    profile, protect, prove, recode, s3, scrub, tenant, upgrade, upload, usage, vault, whatif,
 };
 
 const SHARED: &str = "Options of all commands";
@@ -175,7 +175,7 @@ pub(crate) enum NodeCommand {
         node: u32,
     },
     /// Show or set the rates at which each node repairs and moves shards. A change takes effect within seconds.
-    Limit(node_limits::Arguments),
+    Limit(node::limit::Arguments),
     /// Remove a drained and stopped node permanently.
     Rm {
         /// Id of the node.
@@ -319,7 +319,7 @@ pub(crate) enum MetaCommand {
         id: u64,
     },
     #[command(flatten)]
-    Backups(backup::Command),
+    Backups(meta::backup::Command),
 }
 
 #[derive(Debug, Subcommand)]

@@ -15,9 +15,9 @@ use super::help;
 use crate::shared::session::Session;
 use crate::shared::{approval, bucket_settings, exposure, loss_limits, output};
 use crate::{
-    audit, backup, bench, can_stop, cert, device, energy, health, import, lock, maintenance, node_limits,
-    object, offline, plan, portal, profile, protect, prove, recode, s3, scrub, status, task, tenant,
-    topology, upgrade, upload, usage, vault, whatif,
+    audit, bench, can_stop, cert, disk, energy, health, import, lock, maintenance, meta, node, object,
+    offline, plan, portal, profile, protect, prove, recode, s3, scrub, status, task, tenant, upgrade, upload,
+    usage, vault, whatif,
 };
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
@@ -32,7 +32,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Rebalance { command: Some(command), .. } => rebalance(session, command).await?,
         Command::Scrub(command) => scrub::run(session, command).await?,
         Command::Task(command) => task(session, command).await?,
-        Command::Group(GroupCommand::Ls { problems }) => topology::groups(session, problems).await?,
+        Command::Group(GroupCommand::Ls { problems }) => disk::groups(session, problems).await?,
         Command::Meta(command) => return meta(session, command).await,
         Command::Whatif(arguments) => whatif::run(session, &arguments).await?,
         Command::Plan(arguments) => return plan::run(session, &arguments).await,
@@ -78,24 +78,24 @@ async fn rebalance(session: &Session, command: RebalanceCommand) -> anyhow::Resu
 
 async fn node(session: &Session, command: NodeCommand) -> anyhow::Result<()> {
     match command {
-        NodeCommand::Ls => topology::nodes(session).await,
+        NodeCommand::Ls => disk::nodes(session).await,
         NodeCommand::Drain { node, options } => task::drain_node(session, NodeId(node), &options).await,
         NodeCommand::Confirm { node } => task::confirm_node(session, NodeId(node)).await,
         NodeCommand::Undrain { node } => task::undrain_node(session, NodeId(node)).await,
-        NodeCommand::Limit(arguments) => node_limits::run(session, arguments).await,
+        NodeCommand::Limit(arguments) => node::limit::run(session, arguments).await,
         NodeCommand::Rm { node, yes } => task::remove_node(session, NodeId(node), yes).await,
     }
 }
 
 async fn disk(session: &Session, command: DiskCommand) -> anyhow::Result<()> {
     match command {
-        DiskCommand::Ls => topology::disks(session).await,
-        DiskCommand::Show { disk } => device::show(session, disk).await,
-        DiskCommand::Locate { disk, off } => device::locate(session, disk, !off).await,
+        DiskCommand::Ls => disk::disks(session).await,
+        DiskCommand::Show { disk } => disk::device::show(session, disk).await,
+        DiskCommand::Locate { disk, off } => disk::device::locate(session, disk, !off).await,
         DiskCommand::Drain { disk, options } => task::drain_disk(session, DiskId(disk), &options).await,
         DiskCommand::Undrain { disk } => task::undrain_disk(session, DiskId(disk)).await,
         DiskCommand::Replace { disk, new, options } => {
-            task::replace(session, DiskId(disk), new.map(DiskId), &options).await
+            disk::replace::replace(session, DiskId(disk), new.map(DiskId), &options).await
         }
         DiskCommand::Fail { disk, reason, options } => {
             task::fail_disk(session, DiskId(disk), reason, &options).await
@@ -105,7 +105,7 @@ async fn disk(session: &Session, command: DiskCommand) -> anyhow::Result<()> {
 
 async fn meta(session: &Session, command: MetaCommand) -> anyhow::Result<ExitCode> {
     match command {
-        MetaCommand::Backups(command) => return backup::run(session, command).await,
+        MetaCommand::Backups(command) => return meta::backup::run(session, command).await,
         MetaCommand::Bootstrap { members } => {
             return tenant::bootstrap(session, members).await.map(|()| ExitCode::SUCCESS);
         }

@@ -22,7 +22,7 @@ pub(crate) struct Copies {
     #[arg(long, value_name = "PATH")]
     backup: Option<PathBuf>,
     /// The file with the key of the backups.
-    #[arg(long, value_name = "FILE", default_value = crate::backup::KEY_FILE, requires = "backup")]
+    #[arg(long, value_name = "FILE", default_value = crate::meta::backup::KEY_FILE, requires = "backup")]
     key_file: PathBuf,
     /// A directory with space for the metadata of the backup, which is removed afterwards.
     #[arg(long, value_name = "DIR", default_value = "/var/tmp", requires = "backup")]
@@ -55,7 +55,9 @@ impl Copies {
             rows.extend(parse(&text).with_context(|| file.display().to_string())?);
         }
         if let Some(from) = &self.backup {
-            rows.extend(crate::backup::tenant_keys(session, from, &self.key_file, &self.scratch).await?);
+            rows.extend(
+                crate::meta::backup::tenant_keys(session, from, &self.key_file, &self.scratch).await?,
+            );
         }
         if let Some(file) = &self.vault {
             let cluster = crate::vault::connect_reader(session, file).await?;

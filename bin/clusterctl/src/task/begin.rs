@@ -186,7 +186,7 @@ async fn run(
 /// # Errors
 ///
 /// The obstacle, and what to do about it.
-pub(super) async fn begin_or_find(
+pub(crate) async fn begin_or_find(
     session: &Session,
     admin: &Admin<Host>,
     mut begin: wire::BeginTask,

@@ -3,12 +3,11 @@
 //! A command shows its plan, asks, begins the task, and watches it. The cluster does the work and stores the progress. If the
 //! command is killed, the operator runs it again: it finds its task and continues to watch it.
 
-mod begin;
+pub(crate) mod begin;
 mod job;
 mod list;
 pub(crate) mod moved;
 mod progress;
-mod replace;
 mod watch;
 
 use proto::{DiskId, NodeId, wire};
@@ -16,7 +15,6 @@ use serde_json::{Value, json};
 
 pub(crate) use begin::{delete, drain_disk, drain_node, fail_disk, rebalance, scrub};
 pub(crate) use list::{list, rebalance_status, scrubs, set, set_limit, set_rebalance, show};
-pub(crate) use replace::replace;
 pub(crate) use watch::watch;
 
 use crate::recode;

@@ -15,13 +15,12 @@ use proto::{DiskId, NodeId, wire};
 use serde_json::json;
 use wire::{Duty, TaskKind};
 
-use super::begin::begin_or_find;
-use super::moved::{MoveOptions, MoveProof};
-use super::to_json;
-use super::watch::watch;
-use crate::device;
+use super::device;
 use crate::shared::output::{count, health};
 use crate::shared::session::Session;
+use crate::task::begin::begin_or_find;
+use crate::task::moved::{MoveOptions, MoveProof};
+use crate::task::{to_json, watch};
 
 /// The interval between two checks.
 const POLL: Duration = Duration::from_secs(1);

@@ -1,12 +1,14 @@
 //! `clusterctl node ls`, `disk ls`, `group ls`.
 
+pub(crate) mod device;
+pub(crate) mod replace;
+
 use monitor::summary::served_disks;
 use proto::text::hex;
 use proto::{ShardName, wire};
 use serde_json::{Value, json};
 use wire::DiskTrouble;
 
-use crate::device;
 use crate::shared::output::{duty, health, size, table, time, view, volumes};
 use crate::shared::session::Session;
 

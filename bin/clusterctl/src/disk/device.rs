@@ -6,9 +6,9 @@ use proto::{ErrorCode, NodeId, wire};
 use serde_json::{Value, json};
 use wire::DiskEventKind;
 
+use super::disk_json;
 use crate::shared::output::{duty, health, size, time};
 use crate::shared::session::Session;
-use crate::topology::disk_json;
 
 /// Prints all that the cluster knows of a disk.
 ///

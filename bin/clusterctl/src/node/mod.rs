@@ -1,0 +1,3 @@
+//! `clusterctl node`: the storage nodes.
+
+pub(crate) mod limit;
