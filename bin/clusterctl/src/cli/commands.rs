@@ -6,12 +6,12 @@ use clap::{Parser, Subcommand};
 use proto::{BucketName, ProfileName, TenantName, wire};
 
 use crate::shared::arguments::Rate;
-use crate::shared::{approval, bucket_settings, exposure, loss_limits};
+use crate::shared::{bucket_settings, exposure, loss_limits};
 use crate::task::Deletion;
 use crate::task::moved::MoveOptions;
 use crate::{
-    audit, bench, can_stop, cert, import, lock, maintenance, meta, node, object, offline, plan, portal,
-    profile, protect, prove, recode, s3, scrub, tenant, upgrade, upload, usage, vault, whatif,
+    approve, audit, bench, can_stop, cert, import, lock, maintenance, meta, node, object, offline, plan,
+    portal, profile, protect, prove, recode, s3, scrub, tenant, upgrade, upload, usage, vault, whatif,
 };
 
 const SHARED: &str = "Options of all commands";
@@ -122,7 +122,7 @@ pub(crate) enum Command {
     /// Show or change how the cluster protects stored data.
     Protect(protect::Arguments),
     /// Approve the request of another operator, or list the pending requests.
-    Approve(approval::Arguments),
+    Approve(approve::Arguments),
     /// The audit log of administrative actions.
     #[command(subcommand)]
     Audit(audit::Command),

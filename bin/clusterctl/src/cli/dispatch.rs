@@ -15,9 +15,9 @@ use super::help;
 use crate::shared::session::Session;
 use crate::shared::{approval, bucket_settings, exposure, loss_limits, output};
 use crate::{
-    audit, bench, can_stop, cert, disk, energy, health, import, lock, maintenance, meta, node, object,
-    offline, plan, portal, profile, protect, prove, recode, s3, scrub, status, task, tenant, upgrade, upload,
-    usage, vault, whatif,
+    approve, audit, bench, can_stop, cert, disk, energy, health, import, lock, maintenance, meta, node,
+    object, offline, plan, portal, profile, protect, prove, recode, s3, scrub, status, task, tenant, upgrade,
+    upload, usage, vault, whatif,
 };
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
@@ -50,7 +50,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Upload(command) => return upload::run(session, &command).await,
         Command::Lock(command) => lock::run(session, command).await?,
         Command::Protect(arguments) => protect::run(session, &arguments).await?,
-        Command::Approve(arguments) => approval::run(session, &arguments).await?,
+        Command::Approve(arguments) => approve::run(session, &arguments).await?,
         Command::Audit(command) => audit::run(session, command).await?,
         Command::Vault(command) => return vault::run(session, command).await,
         Command::Import(command) => return import::run(session, command).await,

@@ -7,11 +7,11 @@ use proto::wire::{CountEncryptedReply, Quantity, TenantKeys};
 use proto::{ErrorCode, Failure, TenantName};
 use serde_json::{Value, json};
 
-use crate::approve::names;
 use crate::shared::output::{note, quantity_json, table};
 use crate::shared::progress;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
+use crate::shared::tenant_keys::names;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {

@@ -4,7 +4,7 @@ pub(crate) mod copies;
 pub(crate) mod encryption;
 pub(crate) mod rotate;
 mod sealing_key;
-pub(crate) mod tenant_key;
+mod tenant_key;
 mod verify;
 
 use std::path::PathBuf;

@@ -11,13 +11,13 @@ use os::rng::OsRng;
 use serde_json::json;
 
 use super::rotate;
-use crate::approve::names;
 use crate::shared::exit::EXIT_NOT_WHOLE;
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::{count, labelled, note, table, time};
 use crate::shared::progress;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
+use crate::shared::tenant_keys::names;
 use crate::shared::verbs::refuse_verb;
 
 #[derive(Debug, clap::Args)]

@@ -3,12 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Context, ensure};
-use client::Cluster;
-use keys::{KeyId, SealingKeyRing, TenantKeychain};
-use os::Host;
+use anyhow::ensure;
+use keys::KeyId;
 use os::rng::OsRng;
-use proto::wire::{KeyOrigin, TenantKey};
+use proto::wire::KeyOrigin;
 use proto::{TenantName, printable};
 use serde_json::json;
 
@@ -16,6 +14,7 @@ use super::copies::{self, Copies};
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::count;
 use crate::shared::session::Session;
+use crate::shared::tenant_keys::{import, rewrapped};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -93,32 +92,6 @@ async fn import_all(session: &Session, copies: &Copies) -> anyhow::Result<ExitCo
         },
     );
     Ok(if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// Opens the copy of a key, also with a retired sealing key, and wraps it with the cluster's current one.
-pub(crate) async fn rewrapped(
-    cluster: &Cluster<Host>,
-    ring: &SealingKeyRing,
-    tenant: &TenantName,
-    key: &TenantKey,
-) -> anyhow::Result<TenantKey> {
-    let current_key = ring.current_key(cluster).await?;
-    current_key.reseal_tenant_key(&OsRng::new(), &ring.with_retired(), tenant.as_str(), key).with_context(|| {
-        format!("key {} of tenant {tenant} cannot be used (`clusterctl s3 sealing-key merge FILE` adds older sealing keys)", KeyId(key.id))
-    })
-}
-
-/// Adds a [rewrapped] key to the cluster.
-pub(crate) async fn import(
-    cluster: &Cluster<Host>,
-    ring: &SealingKeyRing,
-    tenant: &TenantName,
-    key: TenantKey,
-) -> anyhow::Result<()> {
-    // An intruder may know the old key, so new objects get another one. A frozen tenant gets none, but its restore must go on.
-    drop(TenantKeychain::for_writing(cluster, ring.clone(), tenant.as_str()).await);
-    let failed = format!("key {} of tenant {tenant} cannot be added", KeyId(key.id));
-    cluster.add_tenant_key(tenant, key, KeyOrigin::Import).await.map(drop).context(failed)
 }
 
 async fn renew(session: &Session, tenant: &TenantName) -> anyhow::Result<()> {

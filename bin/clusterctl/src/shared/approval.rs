@@ -1,8 +1,8 @@
-//! Changes that may need two operators, and `clusterctl approve`. Every command that makes such a change calls [`submit`].
+//! Changes that may need two operators. Every command that makes such a change calls [`submit`].
 
 use std::fmt;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use bytes::Bytes;
 use client::Admin;
 use os::Host;
@@ -12,21 +12,9 @@ use proto::wire::{ChangeRequest, SignedChange, Task};
 use proto::{ErrorCode, MetaId, Timestamp};
 use serde_json::{Value, json};
 
-use super::output::{note, table};
+use super::output::note;
 use super::question::{ask, is_script};
 use super::session::Session;
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
-    /// The number of the request. Without it, the pending requests are listed.
-    id: Option<u32>,
-    /// Reject the request instead. Its author may do that, too.
-    #[arg(long, requires = "id")]
-    reject: bool,
-    /// Do not ask.
-    #[arg(long, short, requires = "id")]
-    yes: bool,
-}
 
 /// Ends a command whose change waits for a second operator. The command has printed its result.
 #[derive(Debug)]
@@ -42,9 +30,9 @@ impl std::error::Error for Pending {}
 
 /// A request, read from the bytes that are signed.
 pub(crate) struct Request {
-    signed: SignedChange,
-    change: Change,
-    expires: Timestamp,
+    pub(crate) signed: SignedChange,
+    pub(crate) change: Change,
+    pub(crate) expires: Timestamp,
     /// The task of a deletion, a restore or a recoding that has begun.
     pub(crate) task: Option<Task>,
     /// The command that continues an erasure that has begun.
@@ -52,13 +40,17 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    fn parse(signed: SignedChange) -> anyhow::Result<Self> {
+    pub(crate) fn parse(signed: SignedChange) -> anyhow::Result<Self> {
         let (id, change) = ChangeRequest::parse(&signed.request)?;
         Ok(Self { signed, change, expires: ChangeRequest::lapses(id), task: None, erasure: String::new() })
     }
 
     /// Does the steps that follow the last signature: it changes the membership, or finds the work that has begun.
-    async fn complete(session: &Session, admin: &Admin<Host>, signed: SignedChange) -> anyhow::Result<Self> {
+    pub(crate) async fn complete(
+        session: &Session,
+        admin: &Admin<Host>,
+        signed: SignedChange,
+    ) -> anyhow::Result<Self> {
         let mut request = Self::parse(signed)?;
         match request.change.command(Bytes::new()).filter(|_| request.signed.is_done()) {
             Some(Action::AddMember(_) | Action::RemoveMember(_)) => {
@@ -85,7 +77,7 @@ impl Request {
         if let Change::EraseTenant(erase) = &request.change
             && request.signed.is_done()
         {
-            request.erasure = crate::tenant::erase::next_command(session, erase).await?;
+            request.erasure = crate::shared::tenant_keys::next_erase_command(session, erase).await?;
         }
         Ok(request)
     }
@@ -171,7 +163,7 @@ impl Request {
         if self.signed.is_done() { Ok(()) } else { Err(Pending.into()) }
     }
 
-    fn report(&self, session: &Session) -> anyhow::Result<()> {
+    pub(crate) fn report(&self, session: &Session) -> anyhow::Result<()> {
         session.format.print(&self.to_json(), || self.to_text());
         self.outcome()
     }
@@ -231,55 +223,4 @@ async fn make(admin: &Admin<Host>, change: &Change) -> Result<Option<Task>, clie
         }
         _ => admin.make_change(change).await,
     }
-}
-
-/// Lists, approves or rejects requests.
-pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
-    let admin = session.admin().await?;
-    if session.tenant.is_some() {
-        // A request that this version cannot parse can still be rejected.
-        let mut waiting = admin.waiting_changes().await?.into_iter().flat_map(Request::parse);
-        let request = waiting.find(|request| Some(request.signed.number) == arguments.id);
-        session.check_owner("the request", request.as_ref().and_then(|request| request.change.tenant()))?;
-    }
-    if let (Some(id), true) = (arguments.id, arguments.reject) {
-        admin.reject_change(id).await?;
-        session
-            .format
-            .print(&json!({ "request": id, "rejected": true }), || format!("request {id} is rejected"));
-        return Ok(());
-    }
-    let waiting =
-        admin.waiting_changes().await?.into_iter().map(Request::parse).collect::<Result<Vec<_>, _>>()?;
-    let Some(id) = arguments.id else {
-        list(session, &waiting);
-        return Ok(());
-    };
-    let found = waiting.into_iter().find(|request| request.signed.number == id);
-    let Request { signed, change, .. } = found.with_context(|| {
-        format!("request {id} is not pending; `clusterctl approve` lists the pending requests")
-    })?;
-    if signed.signers().contains(&session.identity()?.to_string().as_str()) {
-        bail!("you have signed request {id} already: another operator has to approve it");
-    }
-    note(&format!("{} has signed, and you sign: {change}", signed.signers().join(" and ")));
-    let plan = match &change {
-        Change::TakeOver(take_over) => crate::vault::review_take_over(session, *take_over).await,
-        Change::Restore(restore) => crate::tenant::restore::review(session, restore).await,
-        _ => Ok(String::new()),
-    };
-    plan.unwrap_or_else(|error| format!("the plan is not available: {error:#}")).lines().for_each(note);
-    crate::approve::review(session, &change).await?;
-    ask(session, arguments.yes, "sign it?", &format!("clusterctl approve {id} --yes"))?;
-    Request::complete(session, &admin, admin.sign_change(signed.request).await?).await?.report(session)
-}
-
-fn list(session: &Session, waiting: &[Request]) {
-    let row = |Request { signed, change, expires, .. }: &Request| {
-        vec![signed.number.to_string(), signed.signers().join(", "), expires.to_string(), change.to_string()]
-    };
-    session.format.print(&waiting.iter().map(Request::to_json).collect(), || match waiting {
-        [] => "no request is pending".to_owned(),
-        _ => table(&["request", "signed by", "expires", "change"], &[0], waiting.iter().map(row).collect()),
-    });
 }

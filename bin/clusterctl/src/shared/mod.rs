@@ -19,4 +19,5 @@ pub(crate) mod resume;
 pub(crate) mod secret;
 pub(crate) mod session;
 pub(crate) mod signals;
+pub(crate) mod tenant_keys;
 pub(crate) mod verbs;

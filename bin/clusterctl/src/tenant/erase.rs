@@ -12,7 +12,6 @@ use proto::{ErrorCode, Failure, TenantName};
 use s3::TENANT_KEY_TTL;
 use serde_json::{Value, json};
 
-use crate::approve::names;
 use crate::s3::copies::Copies;
 use crate::s3::encryption::Census;
 use crate::s3::rotate::{self, Pace};
@@ -22,6 +21,7 @@ use crate::shared::output::{labelled, note, quantity_text, time};
 use crate::shared::progress;
 use crate::shared::question::confirm_plan;
 use crate::shared::session::Session;
+use crate::shared::tenant_keys::{erase_command, is_of_former, names};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -60,26 +60,8 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     }
 }
 
-/// The command that continues an approved erasure.
-pub(crate) async fn next_command(session: &Session, erase: &wire::EraseTenant) -> anyhow::Result<String> {
-    let mut row =
-        session.connect().await?.tenant_keys(&erase.tenant.parse()?).await?.keys.unwrap_or_default();
-    row.keys.clear();
-    row.erased.retain(|key| erase.keys.contains(&key.id));
-    Ok(command(&row))
-}
-
-/// Whether all keys of the row belong to removed tenants whose name is in use again.
-fn is_of_former(row: &TenantKeys) -> bool {
-    row.keys.iter().chain(&row.erased).all(|key| key.is_former)
-}
-
 fn owner(row: &TenantKeys) -> String {
     format!("{}tenant {}", if is_of_former(row) { "the removed " } else { "" }, row.tenant)
-}
-
-fn command(row: &TenantKeys) -> String {
-    format!("clusterctl tenant erase {}{}", row.tenant, if is_of_former(row) { " --removed" } else { "" })
 }
 
 /// The keys and the versions of a tenant.
@@ -251,7 +233,7 @@ async fn go_on(
             plan.sealing.current = rotate::rotate(session, cluster, &mut file, rotation).await?.0.0;
         }
     }
-    let State { value, text } = state(&plan, &file, &command(&plan.row));
+    let State { value, text } = state(&plan, &file, &erase_command(&plan.row));
     session.format.print(&value, || text);
     Ok(())
 }
@@ -332,7 +314,7 @@ async fn undo(session: &Session, cluster: &Cluster<Host>, arguments: &Arguments)
         let copy = arguments.copies.read(session, Some(name)).await?.pop().unwrap_or_default();
         for key in &erased {
             let rewrap = async {
-                crate::s3::tenant_key::rewrapped(
+                crate::shared::tenant_keys::rewrapped(
                     cluster,
                     &ring,
                     name,

@@ -8,10 +8,10 @@ use proto::TenantName;
 use proto::wire::TenantKey;
 use serde_json::{Value, json};
 
-use crate::s3::tenant_key::{import, rewrapped};
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::labelled;
 use crate::shared::session::Session;
+use crate::shared::tenant_keys::{import, rewrapped};
 
 /// A key that cannot be had does not stop the restore, since an intruder may have invented it. Only its objects fail.
 #[derive(Default)]
