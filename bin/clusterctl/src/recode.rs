@@ -127,17 +127,6 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     prove::after_recoding(session, task.id, arguments.report.as_deref(), result).await
 }
 
-/// The order and the old extents of a recoding; `None` for other tasks.
-pub(crate) fn to_json(task: &wire::Task) -> Option<Value> {
-    let order = task.recode()?;
-    let [from, tenant, bucket] =
-        [&order.from, &order.tenant, &order.bucket].map(|name| Some(name).filter(|name| !name.is_empty()));
-    Some(json!({
-        "from": from, "tenant": tenant, "bucket": bucket, "to": order.to, "keep_ms": order.keep_ms,
-        "may_weaken": order.may_weaken, "kept_bytes": task.is_active().then_some(task.recoding.as_ref()?.kept_bytes),
-    }))
-}
-
 /// The seconds until the task may end. Each time that the room is used up, the task waits for old shards to go. `None` if
 /// the room never suffices.
 fn seconds(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> Option<u64> {

@@ -17,6 +17,7 @@ use crate::shared::progress::{counter, spinner};
 use crate::shared::question::{ask, warn};
 use crate::shared::recipient::Recipient;
 use crate::shared::session::Session;
+use crate::task::restore::newer_keys;
 use crate::tenant::restore;
 
 #[derive(Debug, clap::Args)]
@@ -106,7 +107,7 @@ impl Later {
             None => note("keys that did not exist at that time stay"),
             Some(plan) if plan.counts.newer_keys > 0 => note(&format!(
                 "the bucket keeps {}, which did not exist at that time; to delete them, too: {} --remove-newer",
-                restore::newer_keys(&plan.counts),
+                newer_keys(&plan.counts),
                 self.command
             )),
             Some(_) => {}

@@ -4,7 +4,7 @@ use std::fmt;
 
 use proto::wire::{self, TaskKind};
 
-use crate::tenant::restore;
+use super::restore;
 
 #[derive(Clone, Copy)]
 pub(super) enum Job<'a> {

@@ -7,11 +7,10 @@ use serde_json::Value;
 use wire::{SitePhase, TaskKind, TaskState};
 
 use super::progress::progress;
-use super::{Job, kind_name, pace, to_json};
+use super::{Job, kind_name, pace, restore, to_json};
 use crate::shared::arguments::Rate;
 use crate::shared::output::{table, time};
 use crate::shared::session::Session;
-use crate::tenant::restore;
 
 /// Prints the running tasks, and the tasks that ended lately.
 ///

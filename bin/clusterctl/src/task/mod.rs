@@ -8,6 +8,7 @@ mod job;
 mod list;
 pub(crate) mod moved;
 mod progress;
+pub(crate) mod restore;
 mod watch;
 
 use proto::{DiskId, NodeId, wire};
@@ -17,11 +18,9 @@ pub(crate) use begin::{delete, drain_disk, drain_node, fail_disk, rebalance, scr
 pub(crate) use list::{list, rebalance_status, scrubs, set, set_limit, set_rebalance, show};
 pub(crate) use watch::watch;
 
-use crate::recode;
 use crate::shared::arguments::Rate;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
-use crate::tenant::restore;
 use job::Job;
 use wire::TaskKind;
 
@@ -175,11 +174,22 @@ pub(crate) fn to_json(task: &wire::Task, pace: Option<&wire::TaskPace>) -> Value
         "slots_total": task.slots_total, "slots_done": task.slots_done,
         "bytes_total": task.bytes_total, "bytes_done": task.bytes_done, "bytes_per_s": pace.map(|pace| pace.bytes_per_s),
         "stuck": pace.map(|pace| &pace.stuck).filter(|stuck| !stuck.is_empty()),
-        "restore": restore::result_json(task), "recode": recode::to_json(task),
+        "restore": restore::result_json(task), "recode": recode_json(task),
     })
 }
 
 /// The recent rate of a task, if the leader has measured it.
 pub(crate) fn pace(tasks: &wire::ListTasksReply, id: u32) -> Option<&wire::TaskPace> {
     tasks.paces.iter().find(|pace| pace.id == id)
+}
+
+/// The order and the old extents of a recoding; `None` for other tasks.
+fn recode_json(task: &wire::Task) -> Option<Value> {
+    let order = task.recode()?;
+    let [from, tenant, bucket] =
+        [&order.from, &order.tenant, &order.bucket].map(|name| Some(name).filter(|name| !name.is_empty()));
+    Some(json!({
+        "from": from, "tenant": tenant, "bucket": bucket, "to": order.to, "keep_ms": order.keep_ms,
+        "may_weaken": order.may_weaken, "kept_bytes": task.is_active().then_some(task.recoding.as_ref()?.kept_bytes),
+    }))
 }

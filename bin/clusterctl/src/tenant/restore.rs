@@ -4,7 +4,6 @@ use anyhow::bail;
 use clap::builder::NonEmptyStringValueParser;
 use client::Admin;
 use os::Host;
-use proto::text::quoted;
 use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, TenantName, Timestamp, wire};
 use serde_json::{Value, json};
@@ -13,11 +12,12 @@ use super::incident::{LOOK_BACK_MS, earlier_changes};
 use crate::shared::approval::{self, Request};
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::{Difference, differences, rule_text};
-use crate::shared::output::{SEE_RECOVERY, count, exact_time, labelled, size};
+use crate::shared::output::{SEE_RECOVERY, count, exact_time, labelled};
 use crate::shared::progress::spinner;
 use crate::shared::question::confirm_plan;
 use crate::shared::recipient::Recipient;
 use crate::shared::session::Session;
+use crate::task::restore::{counts_json, counts_text, result_text, subject};
 use crate::task::{self, watch};
 
 /// The latest changes of the alarm's actor before the time of the restore that the plan names.
@@ -349,86 +349,6 @@ async fn follow(
         Some(restore) => Recipient::new(session, &restore.tenant.parse()?).await?.check(&restore, true).await,
         None => Ok(()),
     }
-}
-
-/// `bucket dijon/share as of 2026-12-24T17:00:00Z`.
-pub(crate) fn subject(restore: &wire::Restore) -> String {
-    let wire::Restore { tenant, bucket, into, .. } = restore;
-    let source =
-        if bucket.is_empty() { format!("tenant {tenant}") } else { format!("bucket {tenant}/{bucket}") };
-    let target = if into.is_empty() { String::new() } else { format!(" into bucket {into}") };
-    format!("{}{source} as of {}{target}", restore.part_text(), exact_time(restore.as_of_ms))
-}
-
-/// The results of a task so far; none unless it is a restore.
-pub(crate) fn result_text(task: &wire::Task) -> Vec<String> {
-    let Some(restore) = &task.restore else { return Vec::new() };
-    let counts = task.restored.as_ref().and_then(|progress| progress.counts.clone()).unwrap_or_default();
-    let mut lines = counts_text(restore, &counts);
-    if counts.buckets > 0 {
-        lines.push(labelled("buckets", &format!("{} had changed", counts.buckets)));
-    }
-    if counts.buckets_differing > 0 {
-        let buckets = count(counts.buckets_differing, "bucket");
-        let text = format!(
-            "in {buckets}, versioning, object lock or the default retention could not be put back; --dry-run names them"
-        );
-        lines.push(labelled("warning", &text));
-    }
-    lines
-}
-
-/// The arguments and the results of a task, if it is a restore.
-pub(crate) fn result_json(task: &wire::Task) -> Option<Value> {
-    let restore = task.restore.as_ref()?;
-    let counts = task.restored.as_ref().and_then(|progress| progress.counts.clone()).unwrap_or_default();
-    Some(json!({
-        "as_of_ms": restore.as_of_ms, "remove_newer": restore.removes_newer, "unlocks": restore.unlocks,
-        "into": (!restore.into.is_empty()).then_some(&restore.into), "counts": counts_json(&counts),
-    }))
-}
-
-/// `2 keys, such as "share/a", "share/b"`.
-pub(crate) fn newer_keys(counts: &wire::RestoreCounts) -> String {
-    let (keys, examples) =
-        (count(counts.newer_keys, "key"), counts.newer_examples.iter().map(quoted).collect::<Vec<_>>());
-    if examples.is_empty() { keys } else { format!("{keys}, such as {}", examples.join(", ")) }
-}
-
-/// The same lines describe a plan and a result.
-fn counts_text(restore: &wire::Restore, counts: &wire::RestoreCounts) -> Vec<String> {
-    let line = |label: &str, number: u64, text: String| (number > 0).then(|| labelled(label, &text));
-    let (objects, older) = (count(counts.objects, "object"), count(counts.older_versions, "older version"));
-    let newer = if restore.removes_newer { "" } else { "; only --remove-newer deletes them" };
-    let lines = [
-        Some(labelled("restores", &format!("{objects} with {}, and {older}", size(counts.bytes)))),
-        line("tags", counts.tags, format!("of {}", count(counts.tags, "version"))),
-        line("ACLs", counts.acls, format!("of {}", count(counts.acls, "version"))),
-        line("locks", counts.locks, format!("of {}", count(counts.locks, "version"))),
-        line(
-            if restore.removes_newer { "removes" } else { "keeps" },
-            counts.newer_keys,
-            format!("{}, which did not exist then{newer}", newer_keys(counts)),
-        ),
-        line(
-            "deletes",
-            counts.removed_versions,
-            format!("{}, with a grace period", count(counts.removed_versions, "newer version")),
-        ),
-        line("unlocks", counts.unlocked, format!("later locks and default retentions: {}", counts.unlocked)),
-        line("keeps", counts.locks_kept, format!("later locks on {}", count(counts.locks_kept, "version"))),
-    ];
-    lines.into_iter().flatten().collect()
-}
-
-fn counts_json(counts: &wire::RestoreCounts) -> Value {
-    let examples: Vec<_> = counts.newer_examples.iter().map(|path| String::from_utf8_lossy(path)).collect();
-    json!({
-        "versions_read": counts.versions_read, "objects": counts.objects, "bytes": counts.bytes,
-        "older_versions": counts.older_versions, "newer_keys": counts.newer_keys, "newer_examples": examples,
-        "removed_versions": counts.removed_versions, "tags": counts.tags, "locks": counts.locks, "unlocked": counts.unlocked,
-        "locks_kept": counts.locks_kept, "buckets": counts.buckets, "buckets_differing": counts.buckets_differing, "acls": counts.acls,
-    })
 }
 
 fn name_of(change: &wire::BucketChange) -> &str {

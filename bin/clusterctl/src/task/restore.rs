@@ -1,0 +1,87 @@
+//! The text and the JSON of a restore. Its plan and its task show the same counts.
+
+use proto::text::quoted;
+use proto::wire;
+use serde_json::{Value, json};
+
+use crate::shared::output::{count, exact_time, labelled, size};
+
+/// `bucket dijon/share as of 2026-12-24T17:00:00Z`.
+pub(crate) fn subject(restore: &wire::Restore) -> String {
+    let wire::Restore { tenant, bucket, into, .. } = restore;
+    let source =
+        if bucket.is_empty() { format!("tenant {tenant}") } else { format!("bucket {tenant}/{bucket}") };
+    let target = if into.is_empty() { String::new() } else { format!(" into bucket {into}") };
+    format!("{}{source} as of {}{target}", restore.part_text(), exact_time(restore.as_of_ms))
+}
+
+/// The results of a task so far; none unless it is a restore.
+pub(crate) fn result_text(task: &wire::Task) -> Vec<String> {
+    let Some(restore) = &task.restore else { return Vec::new() };
+    let counts = task.restored.as_ref().and_then(|progress| progress.counts.clone()).unwrap_or_default();
+    let mut lines = counts_text(restore, &counts);
+    if counts.buckets > 0 {
+        lines.push(labelled("buckets", &format!("{} had changed", counts.buckets)));
+    }
+    if counts.buckets_differing > 0 {
+        let buckets = count(counts.buckets_differing, "bucket");
+        let text = format!(
+            "in {buckets}, versioning, object lock or the default retention could not be put back; --dry-run names them"
+        );
+        lines.push(labelled("warning", &text));
+    }
+    lines
+}
+
+/// The arguments and the results of a task, if it is a restore.
+pub(crate) fn result_json(task: &wire::Task) -> Option<Value> {
+    let restore = task.restore.as_ref()?;
+    let counts = task.restored.as_ref().and_then(|progress| progress.counts.clone()).unwrap_or_default();
+    Some(json!({
+        "as_of_ms": restore.as_of_ms, "remove_newer": restore.removes_newer, "unlocks": restore.unlocks,
+        "into": (!restore.into.is_empty()).then_some(&restore.into), "counts": counts_json(&counts),
+    }))
+}
+
+/// `2 keys, such as "share/a", "share/b"`.
+pub(crate) fn newer_keys(counts: &wire::RestoreCounts) -> String {
+    let (keys, examples) =
+        (count(counts.newer_keys, "key"), counts.newer_examples.iter().map(quoted).collect::<Vec<_>>());
+    if examples.is_empty() { keys } else { format!("{keys}, such as {}", examples.join(", ")) }
+}
+
+/// The same lines describe a plan and a result.
+pub(crate) fn counts_text(restore: &wire::Restore, counts: &wire::RestoreCounts) -> Vec<String> {
+    let line = |label: &str, number: u64, text: String| (number > 0).then(|| labelled(label, &text));
+    let (objects, older) = (count(counts.objects, "object"), count(counts.older_versions, "older version"));
+    let newer = if restore.removes_newer { "" } else { "; only --remove-newer deletes them" };
+    let lines = [
+        Some(labelled("restores", &format!("{objects} with {}, and {older}", size(counts.bytes)))),
+        line("tags", counts.tags, format!("of {}", count(counts.tags, "version"))),
+        line("ACLs", counts.acls, format!("of {}", count(counts.acls, "version"))),
+        line("locks", counts.locks, format!("of {}", count(counts.locks, "version"))),
+        line(
+            if restore.removes_newer { "removes" } else { "keeps" },
+            counts.newer_keys,
+            format!("{}, which did not exist then{newer}", newer_keys(counts)),
+        ),
+        line(
+            "deletes",
+            counts.removed_versions,
+            format!("{}, with a grace period", count(counts.removed_versions, "newer version")),
+        ),
+        line("unlocks", counts.unlocked, format!("later locks and default retentions: {}", counts.unlocked)),
+        line("keeps", counts.locks_kept, format!("later locks on {}", count(counts.locks_kept, "version"))),
+    ];
+    lines.into_iter().flatten().collect()
+}
+
+pub(crate) fn counts_json(counts: &wire::RestoreCounts) -> Value {
+    let examples: Vec<_> = counts.newer_examples.iter().map(|path| String::from_utf8_lossy(path)).collect();
+    json!({
+        "versions_read": counts.versions_read, "objects": counts.objects, "bytes": counts.bytes,
+        "older_versions": counts.older_versions, "newer_keys": counts.newer_keys, "newer_examples": examples,
+        "removed_versions": counts.removed_versions, "tags": counts.tags, "locks": counts.locks, "unlocked": counts.unlocked,
+        "locks_kept": counts.locks_kept, "buckets": counts.buckets, "buckets_differing": counts.buckets_differing, "acls": counts.acls,
+    })
+}
