@@ -6,6 +6,7 @@
 mod approve;
 mod audit;
 mod bench;
+mod bucket;
 mod can_stop;
 mod cert;
 mod cli;

@@ -4,12 +4,9 @@ use std::cmp::Reverse;
 
 use anyhow::bail;
 use monitor::metadata::RowKind;
-use proto::limits::NO_QUOTA;
-use proto::units::Count;
-use proto::{BucketName, TenantName, TypedSize, wire};
+use proto::{TenantName, TypedSize, wire};
 use serde_json::{Value, json};
 
-use crate::shared::arguments::Limit;
 use crate::shared::output::{Format, line, size, table};
 use crate::shared::session::Session;
 
@@ -31,64 +28,6 @@ pub(crate) struct Arguments {
     /// Show the kinds of rows in the metadata of each tenant, the largest tenant first.
     #[arg(long, conflicts_with_all = ["name", "buckets", "csv"])]
     metadata: bool,
-}
-
-/// Limits on the command line.
-#[derive(Clone, Copy, Debug, clap::Args)]
-#[group(required = true, multiple = true)]
-pub(crate) struct Limits {
-    /// The maximum size of objects, older versions and parts of uploads together: 9TB, 1.5TiB, 2To, or none.
-    #[arg(long, value_name = "SIZE")]
-    bytes: Option<Limit<TypedSize>>,
-    /// The maximum number of objects, older versions and delete markers together: 1000000, or none.
-    #[arg(long, value_name = "COUNT")]
-    objects: Option<Limit<Count>>,
-}
-
-impl From<Limits> for wire::Quota {
-    fn from(limits: Limits) -> Self {
-        Self {
-            bytes: limits.bytes.map(|Limit(bytes)| bytes.map_or(NO_QUOTA, |typed| typed.size().0)),
-            objects: limits.objects.map(|Limit(objects)| objects.map_or(NO_QUOTA, |count| count.0)),
-        }
-    }
-}
-
-/// Sets the quota of a tenant.
-///
-/// # Errors
-///
-/// When the tenant does not exist.
-pub(crate) async fn limit_tenant(session: &Session, name: &TenantName, limits: Limits) -> anyhow::Result<()> {
-    let admin = session.admin().await?;
-    admin.set_tenant_quota(name, limits.into()).await?;
-    let tenant = admin.tenants().await?.into_iter().find(|tenant| tenant.name == name.as_str());
-    tell_quota(session, &format!("tenant {name}"), tenant.and_then(|tenant| tenant.quota), limits);
-    Ok(())
-}
-
-/// Sets the quota of a bucket.
-///
-/// # Errors
-///
-/// When the tenant or bucket does not exist.
-pub(crate) async fn limit_bucket(session: &Session, name: &BucketName, limits: Limits) -> anyhow::Result<()> {
-    let bucket = session.tenant().await?.bucket(name.clone());
-    bucket.set(wire::SetBucket { quota: Some(limits.into()), ..Default::default() }).await?;
-    tell_quota(session, &format!("bucket {name}"), bucket.settings().await?.quota, limits);
-    Ok(())
-}
-
-fn tell_quota(session: &Session, of: &str, quota: Option<wire::Quota>, typed: Limits) {
-    let quota = quota.unwrap_or_default();
-    session.format.print(&json!({ "quota_bytes": quota.bytes, "quota_objects": quota.objects }), || {
-        let typed =
-            typed.bytes.and_then(|Limit(typed)| typed).filter(|typed| Some(typed.size().0) == quota.bytes);
-        let bytes = typed.or(quota.bytes.map(TypedSize::of_limit)).map(|size| format!("{size} at most"));
-        let objects = quota.objects.map(|objects| format!("{objects} objects at most"));
-        let limits: Vec<String> = bytes.into_iter().chain(objects).collect();
-        if limits.is_empty() { format!("{of} has no quota") } else { format!("{of}: {}", limits.join(", ")) }
-    });
 }
 
 /// A tenant's deleted versions, and whether it is frozen. A bucket, and a cluster below level 3, have none of these values.
@@ -316,7 +255,7 @@ pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Re
         let tenants = match &arguments.name {
             Some(name) => vec![name.clone()],
             None => {
-                let tenants = crate::tenant::selected_tenants(session, &cluster.admin()).await?;
+                let tenants = crate::shared::tenants::selected_tenants(session, &cluster.admin()).await?;
                 tenants.into_iter().map(|tenant| tenant.name.parse()).collect::<Result<_, _>>()?
             }
         };
@@ -326,7 +265,7 @@ pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Re
         }
     } else {
         all.extend(
-            crate::tenant::selected_tenants(session, &cluster.admin())
+            crate::shared::tenants::selected_tenants(session, &cluster.admin())
                 .await?
                 .into_iter()
                 .map(Usage::of_tenant),

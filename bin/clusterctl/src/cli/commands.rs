@@ -6,12 +6,12 @@ use clap::{Parser, Subcommand};
 use proto::{BucketName, ProfileName, TenantName, wire};
 
 use crate::shared::arguments::Rate;
-use crate::shared::{bucket_settings, exposure, loss_limits};
+use crate::shared::{loss_limits, quota};
 use crate::task::Deletion;
 use crate::task::moved::MoveOptions;
 use crate::{
-    approve, audit, bench, can_stop, cert, import, lock, maintenance, meta, node, object, offline, plan,
-    portal, profile, protect, prove, recode, s3, scrub, tenant, upgrade, upload, usage, vault, whatif,
+    approve, audit, bench, bucket, can_stop, cert, import, lock, maintenance, meta, node, object, offline,
+    plan, portal, profile, protect, prove, recode, s3, scrub, tenant, upgrade, upload, usage, vault, whatif,
 };
 
 const SHARED: &str = "Options of all commands";
@@ -297,7 +297,7 @@ pub(crate) enum MetaCommand {
     /// Create the cluster: once, when its metadata servers run for the first time.
     Bootstrap {
         /// All metadata servers, as ID=HOST:PORT.
-        #[arg(required = true, value_parser = tenant::parse_member)]
+        #[arg(required = true, value_parser = meta::parse_member)]
         members: Vec<wire::Member>,
     },
     /// List the metadata servers.
@@ -305,7 +305,7 @@ pub(crate) enum MetaCommand {
     /// Add a running server with an empty data directory. It begins as a learner and then becomes a voter.
     Add {
         /// The server as ID=HOST:PORT. The id must never have been used before.
-        #[arg(value_parser = tenant::parse_member)]
+        #[arg(value_parser = meta::parse_member)]
         member: wire::Member,
     },
     /// Remove a server permanently. Its id is never used again.
@@ -336,7 +336,7 @@ pub(crate) enum TenantCommand {
         #[arg(value_name = "TENANT")]
         name: TenantName,
         #[command(flatten)]
-        limits: usage::Limits,
+        limits: quota::Limits,
     },
     /// Show or set the rates that each S3 gateway serves for it, and the deleted data beyond which it is frozen.
     Limit {
@@ -354,7 +354,7 @@ pub(crate) enum TenantCommand {
         #[arg(value_name = "TENANT")]
         name: TenantName,
         /// A percentage, which may be above 100, or off.
-        #[arg(value_parser = loss_limits::parse_percent)]
+        #[arg(value_parser = tenant::alarm::parse_percent)]
         percent: Option<u32>,
     },
     /// Remove a tenant without buckets, or a tenant with all its buckets.
@@ -406,12 +406,12 @@ pub(crate) enum BucketCommand {
         /// Name of the bucket.
         name: BucketName,
         #[command(flatten)]
-        limits: usage::Limits,
+        limits: quota::Limits,
     },
     /// Show or remove its expiry rules. S3 clients set them.
-    Expiry(bucket_settings::ExpiryArguments),
+    Expiry(bucket::expiry::ExpiryArguments),
     /// Show its public part, or allow or withdraw public access. S3 clients and the portal then publish.
-    Public(exposure::Arguments),
+    Public(bucket::public::Arguments),
     /// Remove an empty bucket, or a bucket with all its objects.
     Rm {
         /// Name of the bucket.

@@ -13,11 +13,11 @@ use super::commands::{
 };
 use super::help;
 use crate::shared::session::Session;
-use crate::shared::{approval, bucket_settings, exposure, loss_limits, output};
+use crate::shared::{approval, output};
 use crate::{
-    approve, audit, bench, can_stop, cert, disk, energy, health, import, lock, maintenance, meta, node,
-    object, offline, plan, portal, profile, protect, prove, recode, s3, scrub, status, task, tenant, upgrade,
-    upload, usage, vault, whatif,
+    approve, audit, bench, bucket, can_stop, cert, disk, energy, health, import, lock, maintenance, meta,
+    node, object, offline, plan, portal, profile, protect, prove, recode, s3, scrub, status, task, tenant,
+    upgrade, upload, usage, vault, whatif,
 };
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
@@ -107,7 +107,7 @@ async fn meta(session: &Session, command: MetaCommand) -> anyhow::Result<ExitCod
     match command {
         MetaCommand::Backups(command) => return meta::backup::run(session, command).await,
         MetaCommand::Bootstrap { members } => {
-            return tenant::bootstrap(session, members).await.map(|()| ExitCode::SUCCESS);
+            return meta::bootstrap(session, members).await.map(|()| ExitCode::SUCCESS);
         }
         MetaCommand::Ls => {}
         MetaCommand::Add { member: wire::Member { id, address, .. } } => {
@@ -118,17 +118,17 @@ async fn meta(session: &Session, command: MetaCommand) -> anyhow::Result<ExitCod
         }
         MetaCommand::Lead { id } => session.admin().await?.transfer_leader(MetaId(id)).await?,
     }
-    tenant::list_members(session).await.map(|()| ExitCode::SUCCESS)
+    meta::list_members(session).await.map(|()| ExitCode::SUCCESS)
 }
 
 async fn tenant(session: &Session, command: TenantCommand) -> anyhow::Result<()> {
     match command {
         TenantCommand::Create { name } => tenant::create_tenant(session, &name).await,
-        TenantCommand::Quota { name, limits } => usage::limit_tenant(session, &name, limits).await,
+        TenantCommand::Quota { name, limits } => tenant::limit_tenant(session, &name, limits).await,
         TenantCommand::Limit { name, limits, losses } => {
             tenant::limit::run(session, &name, limits, losses).await
         }
-        TenantCommand::Alarm { name, percent } => loss_limits::alarm(session, &name, percent).await,
+        TenantCommand::Alarm { name, percent } => tenant::alarm::run(session, &name, percent).await,
         TenantCommand::Rm { name, deletion } => tenant::remove_tenant(session, &name, &deletion).await,
         TenantCommand::Erase(arguments) => tenant::erase::run(session, &arguments).await,
         TenantCommand::Ls => tenant::list_tenants(session).await,
@@ -143,13 +143,13 @@ async fn tenant(session: &Session, command: TenantCommand) -> anyhow::Result<()>
 
 async fn bucket(session: &Session, command: BucketCommand) -> anyhow::Result<()> {
     match command {
-        BucketCommand::Create { name, profile } => tenant::create_bucket(session, &name, &profile).await,
-        BucketCommand::Set { name, profile } => tenant::set_bucket_profile(session, &name, &profile).await,
-        BucketCommand::Quota { name, limits } => usage::limit_bucket(session, &name, limits).await,
-        BucketCommand::Rm { name, deletion } => tenant::remove_bucket(session, &name, &deletion).await,
-        BucketCommand::Expiry(arguments) => bucket_settings::expiry(session, &arguments).await,
-        BucketCommand::Public(arguments) => exposure::run(session, &arguments).await,
-        BucketCommand::Ls => tenant::list_buckets(session).await,
+        BucketCommand::Create { name, profile } => bucket::create_bucket(session, &name, &profile).await,
+        BucketCommand::Set { name, profile } => bucket::set_bucket_profile(session, &name, &profile).await,
+        BucketCommand::Quota { name, limits } => bucket::limit_bucket(session, &name, limits).await,
+        BucketCommand::Rm { name, deletion } => bucket::remove_bucket(session, &name, &deletion).await,
+        BucketCommand::Expiry(arguments) => bucket::expiry::run(session, &arguments).await,
+        BucketCommand::Public(arguments) => bucket::public::run(session, &arguments).await,
+        BucketCommand::Ls => bucket::list_buckets(session).await,
     }
 }
 

@@ -1,3 +1,94 @@
 //! `clusterctl meta`: the metadata servers, and the backups of the metadata.
 
 pub(crate) mod backup;
+
+use proto::{check_address, wire};
+use serde_json::{Value, json};
+
+use crate::shared::output::{table, view};
+use crate::shared::session::Session;
+
+/// Parses `1=10.0.0.1:7101`.
+///
+/// # Errors
+///
+/// An error message that contains the correct form.
+pub(crate) fn parse_member(text: &str) -> Result<wire::Member, String> {
+    let wrong =
+        || format!("{text:?} is not a metadata server: write ID=HOST:PORT, for example 1=10.0.0.1:7101");
+    let (id, address) = text.split_once('=').ok_or_else(wrong)?;
+    let id = id.parse().map_err(|_| wrong())?;
+    check_address(address).map_err(|error| format!("{}; {error}", wrong()))?;
+    Ok(wire::Member { id, address: address.to_owned(), voter: true })
+}
+
+/// Creates the cluster.
+///
+/// # Errors
+///
+/// When the cluster exists already, or not all members answer.
+pub(crate) async fn bootstrap(session: &Session, members: Vec<wire::Member>) -> anyhow::Result<()> {
+    let id = session.admin().await?.bootstrap(members).await?;
+    session.format.print(&json!({ "cluster_id": id.to_string() }), || {
+        format!("created cluster {id}\nnext: start the storage nodes, then clusterctl profile create")
+    });
+    Ok(())
+}
+
+/// Prints the metadata servers.
+///
+/// # Errors
+///
+/// When no metadata server answers.
+pub(crate) async fn list_members(session: &Session) -> anyhow::Result<()> {
+    let status = session.admin().await?.status().await?;
+    let members: Vec<(wire::Member, &wire::MemberStatus)> =
+        status.members.iter().filter_map(|status| Some((status.member.clone()?, status))).collect();
+    let to_json = |(member, status): &(wire::Member, &wire::MemberStatus)| {
+        json!({
+            "id": member.id, "address": member.address, "voter": member.voter, "leader": status.is_leader,
+            "matched_index": status.matched_index, "answered_ms_ago": status.answered_ms_ago,
+            "rack": Some(&status.rack).filter(|rack| !rack.is_empty()),
+        })
+    };
+    session.format.print(&members.iter().map(to_json).collect::<Value>(), || {
+        let row = |(member, status): &(wire::Member, &wire::MemberStatus)| {
+            let role = match (status.is_leader, member.voter) {
+                (true, _) => "leader",
+                (false, true) => "voter",
+                (false, false) => "learner",
+            };
+            let answered = status.answered_ms_ago.map_or_else(String::new, |ms| format!("{ms} ms ago"));
+            vec![
+                member.id.to_string(),
+                member.address.clone(),
+                role.to_owned(),
+                status.matched_index.to_string(),
+                answered,
+                status.rack.clone(),
+            ]
+        };
+        let table = table(
+            &["meta", "address", "role", "log", "answered", "rack"],
+            &[0, 3],
+            members.iter().map(row).collect(),
+        );
+        view(&status, &table)
+    });
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Members are written ID=HOST:PORT. The error for any other text contains this form.
+    #[test]
+    fn members_parse() {
+        let member = parse_member("2=[::1]:7102").expect("good");
+        assert_eq!((member.id, member.address.as_str()), (2, "[::1]:7102"));
+        for bad in ["", "2", "x=h:1", "2=h", "2=h:", "2=*:7101"] {
+            assert!(parse_member(bad).expect_err(bad).contains("ID=HOST:PORT"));
+        }
+    }
+}

@@ -224,3 +224,22 @@ async fn make(admin: &Admin<Host>, change: &Change) -> Result<Option<Task>, clie
         _ => admin.make_change(change).await,
     }
 }
+
+/// Runs `remove` unless it needs two operators. Their signed `change` would delete all objects too, so it is only suggested.
+pub(crate) async fn remove_empty(
+    session: &Session,
+    change: Change,
+    remove: impl Future<Output = Result<(), client::Error>>,
+    command: &str,
+) -> anyhow::Result<()> {
+    let admin = session.admin().await?;
+    let checked = check(session, &admin, &change).await;
+    let removed = if checked.is_ok() { remove.await } else { checked };
+    if removed
+        .as_ref()
+        .is_err_and(|error| matches!(error.code(), Some(ErrorCode::NotEmpty | ErrorCode::ApprovalNeeded)))
+    {
+        note(&format!("clusterctl: to delete it with all its objects: clusterctl {command} --with-objects"));
+    }
+    Ok(removed?)
+}

@@ -3,13 +3,12 @@
 use anyhow::ensure;
 use client::Admin;
 use os::Host;
-use proto::limits::{ALARM_BYTES_MIN, ALARM_PERCENT, ALARM_VERSIONS_MIN};
 use proto::units::Count;
 use proto::{ErrorCode, Failure, TenantName, TypedSize, wire};
 use serde_json::{Value, json};
 
 use super::arguments::Limit;
-use super::output::{count, quantity_json, quantity_text, size};
+use super::output::{count, quantity_text};
 use super::session::Session;
 
 /// Limits on deleted data on the command line.
@@ -134,46 +133,6 @@ pub(crate) async fn suspend_key(session: &Session, id: &str, is_suspended: bool)
     Ok(())
 }
 
-/// Parses `25`, `25%` or `off`, which is 0.
-pub(crate) fn parse_percent(text: &str) -> Result<u32, &'static str> {
-    if text.eq_ignore_ascii_case("off") {
-        return Ok(0);
-    }
-    let percent = text.trim_end_matches('%').trim().parse().ok();
-    percent.filter(|percent| *percent > 0).ok_or("write a whole percentage above 0, such as 25, or off")
-}
-
-/// Shows or sets the threshold of a tenant's alarm.
-pub(crate) async fn alarm(session: &Session, name: &TenantName, percent: Option<u32>) -> anyhow::Result<()> {
-    let admin = session.admin().await?;
-    if percent.is_some() {
-        let set =
-            wire::SetLossRules { tenant: name.to_string(), alarm_percent: percent, ..Default::default() };
-        admin.set_loss_rules(set).await?;
-    }
-    let status = admin.ledger(name).await?;
-    let (ledger, lost) = (status.ledger.unwrap_or_default(), status.lost.unwrap_or_default());
-    let percent = Some(ledger.alarm_percent.unwrap_or(ALARM_PERCENT)).filter(|percent| *percent > 0);
-    let value = json!({
-        "tenant": name.as_str(), "alarm_percent": percent, "raised": ledger.alarm.is_some(), "lost": quantity_json(lost),
-    });
-    session.format.print(&value, || {
-        let rule = percent.map_or_else(
-            || format!("only a limit raises the alarm of tenant {name}"),
-            |percent| {
-                format!(
-                    "the alarm is raised when tenant {name} loses {percent} % of its versions (at least {ALARM_VERSIONS_MIN}) \
-                     or of its bytes (at least {}) in 24 hours",
-                    size(ALARM_BYTES_MIN)
-                )
-            },
-        );
-        let raised = ledger.alarm.map(|_| format!("\nthe alarm is raised now: clusterctl tenant incident {name}"));
-        format!("{rule}\nin the last 24 hours, it lost {}{}", quantity_text(lost), raised.unwrap_or_default())
-    });
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -188,12 +147,5 @@ mod tests {
             "2 TB (1.8 TiB) or 7 versions in 24 hours, then suspend"
         );
         assert_eq!(bytes("none").applied_to(present), wire::LossLimit { bytes: None, ..present });
-    }
-
-    /// 0 could mean "always" as well as "never", so it is refused.
-    #[test]
-    fn percentages() {
-        assert_eq!(["25", "250 %", "OFF"].map(parse_percent), [Ok(25), Ok(250), Ok(0)]);
-        assert!(["0", "-1", "2.5", "", "%"].iter().all(|text| parse_percent(text).is_err()));
     }
 }

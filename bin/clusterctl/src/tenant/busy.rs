@@ -4,9 +4,9 @@ use monitor::load::Rates;
 use proto::wire;
 use serde_json::{Value, json};
 
-use super::selected_tenants;
 use crate::shared::output::{duration, size, table, view};
 use crate::shared::session::Session;
+use crate::shared::tenants::selected_tenants;
 
 /// The first column of each place has the name of the place above its title.
 const HEADER: [&str; 10] = [

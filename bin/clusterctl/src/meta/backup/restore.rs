@@ -23,11 +23,11 @@ use serde_json::json;
 use super::place::Chain;
 use super::removals::Removals;
 use super::{KeyFile, discarded};
+use crate::meta::parse_member;
 use crate::shared::output::{Format, count, line, size, time};
 use crate::shared::progress;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
-use crate::tenant;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct FromBackup {
@@ -51,7 +51,7 @@ pub(crate) struct Server {
     #[arg(long, value_name = "FILE", default_value = "/etc/cadole/meta.toml")]
     server: PathBuf,
     /// All future members as ID=HOST:PORT, this server included. Default: the former members, at their former addresses.
-    #[arg(value_parser = tenant::parse_member)]
+    #[arg(value_parser = parse_member)]
     members: Vec<wire::Member>,
     /// Discard this entry of the log and all later ones. This is the last resort when no server can apply the entry.
     #[arg(long, value_name = "INDEX")]

@@ -1,0 +1,122 @@
+//! `clusterctl bucket`: the buckets of a tenant.
+
+pub(crate) mod expiry;
+pub(crate) mod public;
+
+use proto::wire::change_request::Change;
+use proto::{BucketName, ProfileName, wire};
+use serde_json::{Value, json};
+
+use crate::shared::approval::remove_empty;
+use crate::shared::exposure;
+use crate::shared::output::{size, table, time};
+use crate::shared::quota::{Limits, tell_quota};
+use crate::shared::session::Session;
+use crate::task::{self, Deletion};
+
+/// Makes a bucket; nothing happens when it exists with the same profile.
+///
+/// # Errors
+///
+/// When the tenant or profile does not exist, or the bucket has another profile.
+pub(crate) async fn create_bucket(
+    session: &Session,
+    name: &BucketName,
+    profile: &ProfileName,
+) -> anyhow::Result<()> {
+    let bucket = session.tenant().await?.create_bucket(name, profile).await?;
+    session
+        .format
+        .print(&bucket_json(&bucket), || format!("bucket {name} is ready, with profile {}", bucket.profile));
+    Ok(())
+}
+
+/// Sets the profile of a bucket's new objects.
+///
+/// # Errors
+///
+/// When the bucket or the profile does not exist.
+pub(crate) async fn set_bucket_profile(
+    session: &Session,
+    name: &BucketName,
+    profile: &ProfileName,
+) -> anyhow::Result<()> {
+    let tenant = session.tenant().await?;
+    session.admin().await?.set_bucket_profile(tenant.name(), name, profile).await?;
+    session.format.print(&json!({ "name": name.as_str(), "profile": profile.as_str() }), || {
+        format!("new objects of bucket {name} get profile {profile}; stored objects keep theirs until `clusterctl recode`")
+    });
+    Ok(())
+}
+
+/// Prints the tenant's buckets.
+///
+/// # Errors
+///
+/// When the tenant does not exist.
+pub(crate) async fn list_buckets(session: &Session) -> anyhow::Result<()> {
+    let buckets = session.tenant().await?.buckets().await?;
+    session.format.print(&buckets.iter().map(bucket_json).collect::<Value>(), || {
+        let has_public = buckets.iter().any(wire::Bucket::is_public);
+        let row = |b: &wire::Bucket| {
+            let cells =
+                [b.name.clone(), b.profile.clone(), b.objects.to_string(), size(b.bytes), time(b.created_ms)];
+            cells.into_iter().chain(has_public.then(|| b.exposure().to_string())).collect()
+        };
+        let mut header = vec!["bucket", "profile", "objects", "bytes", "created"];
+        header.extend(has_public.then_some("public"));
+        table(&header, &[2, 3], buckets.iter().map(row).collect())
+    });
+    Ok(())
+}
+
+fn bucket_json(b: &wire::Bucket) -> Value {
+    json!({
+        "id": b.id, "name": b.name, "profile": b.profile, "objects": b.objects, "bytes": b.bytes, "created_ms": b.created_ms,
+        "public": exposure::to_json(b),
+    })
+}
+
+/// Removes an empty bucket, or a bucket with all its objects.
+///
+/// # Errors
+///
+/// When there is no such bucket, when it has objects and `--with-objects` is not given, or when no metadata server answers.
+pub(crate) async fn remove_bucket(
+    session: &Session,
+    name: &BucketName,
+    deletion: &Deletion,
+) -> anyhow::Result<()> {
+    let tenant = session.tenant().await?;
+    if deletion.with_objects {
+        return task::delete(session, tenant.name(), Some(name), deletion).await;
+    }
+    let delete = wire::DeleteBucket {
+        tenant: tenant.name().to_string(),
+        bucket: name.to_string(),
+        ..Default::default()
+    };
+    remove_empty(
+        session,
+        Change::DeleteBucket(delete),
+        tenant.delete_bucket(name),
+        &format!("bucket rm {name}"),
+    )
+    .await?;
+    session
+        .format
+        .print(&json!({ "bucket": name.as_str(), "removed": true }), || format!("bucket {name} is removed"));
+    Ok(())
+}
+
+/// Sets the quota of a bucket.
+///
+/// # Errors
+///
+/// When the tenant or bucket does not exist.
+pub(crate) async fn limit_bucket(session: &Session, name: &BucketName, limits: Limits) -> anyhow::Result<()> {
+    let bucket = session.tenant().await?.bucket(name.clone());
+    bucket.set(wire::SetBucket { quota: Some(limits.into()), ..Default::default() }).await?;
+    tell_quota(session, &format!("bucket {name}"), bucket.settings().await?.quota, limits);
+    Ok(())
+}
