@@ -1,7 +1,8 @@
-//! Access keys of S3 clients, and the check of encrypted objects.
+//! `clusterctl s3`: access keys, and the encryption of objects. `docs/encryption.md` is the manual of the encryption.
 
 pub(crate) mod copies;
 pub(crate) mod encryption;
+pub(crate) mod key;
 pub(crate) mod rotate;
 mod sealing_key;
 mod tenant_key;
@@ -10,29 +11,16 @@ mod verify;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use ::s3::access_keys::{self, Preset};
-use anyhow::{Context, bail};
-use cadole::S3;
-use clap::{Args, Subcommand, ValueEnum};
-use os::rng::OsRng;
-use proto::limits::DAY_MS;
-use proto::text::shell_word;
-use proto::wire::change_request::Change;
-use proto::wire::{AccessKey, Grant, Right};
-use proto::{BucketName, Timestamp};
-use serde_json::{Value, json};
+use clap::Subcommand;
+use proto::BucketName;
 
-use crate::shared::approval::{self, Request, Submitted};
-use crate::shared::key_file::KeyFile;
-use crate::shared::loss_limits::{self, Consequence, LossLimits};
-use crate::shared::output::{note, table, time};
 use crate::shared::session::Session;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Access keys, with which S3 clients sign their requests.
     #[command(subcommand)]
-    Key(KeyCommand),
+    Key(key::KeyCommand),
     /// Create or rotate the sealing key, which encrypts tenant keys and the secrets of access keys. Gateways and operators share it.
     SealingKey(sealing_key::Arguments),
     /// The keys of tenants, which encrypt the keys of their objects.
@@ -51,99 +39,12 @@ pub(crate) enum Command {
     },
 }
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum KeyCommand {
-    /// Create an access key, and print its secret. The secret cannot be shown again.
-    Add(NewKey),
-    /// List the access keys with their last use, without their secrets.
-    Ls,
-    /// Show or set the data that an access key may delete or replace in 24 hours.
-    Limit {
-        /// Id of the access key.
-        id: String,
-        #[command(flatten)]
-        limits: LossLimits,
-        /// The effect of exceeding the limit.
-        #[arg(long, value_enum)]
-        then: Option<Consequence>,
-    },
-    /// Refuse the requests of an access key until it is resumed.
-    Suspend {
-        /// Id of the access key.
-        id: String,
-    },
-    /// Accept a suspended access key again. Its deletions count from zero.
-    Resume {
-        /// Id of the access key.
-        id: String,
-    },
-    /// Remove an access key. Gateways may accept it for another ten seconds.
-    Rm {
-        /// Id of the access key.
-        id: String,
-    },
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct NewKey {
-    /// The permissions of the key.
-    #[arg(long, value_enum, default_value = "full")]
-    preset: PresetName,
-    /// Also let the key set retentions and legal holds, as the preset full does.
-    #[arg(long)]
-    lock: bool,
-    /// Also let the key delete versions that have no lock, as Veeam and Grist need to, and as the preset full can.
-    #[arg(long)]
-    delete_versions: bool,
-    /// Also let the key override retentions in GOVERNANCE mode, and lift legal holds.
-    #[arg(long)]
-    bypass: bool,
-    /// Limit the key to this bucket.
-    #[arg(long)]
-    bucket: Option<BucketName>,
-    /// Limit the key to objects whose keys begin with this prefix.
-    #[arg(long, default_value = "", requires = "bucket")]
-    prefix: String,
-    /// The purpose of the key, shown to other operators.
-    #[arg(long, default_value = "")]
-    description: String,
-    /// Days until the key expires; 0 for never.
-    #[arg(long, default_value_t = 365)]
-    days: u64,
-    /// Import a key with this id from another object store. Its secret is read from --secret-file.
-    #[arg(long, value_name = "ID", requires = "secret_file")]
-    import: Option<String>,
-    /// The file with the secret of the imported key.
-    #[arg(long, requires = "import")]
-    secret_file: Option<PathBuf>,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum PresetName {
-    /// Everything but the bypass of locks, including the creation and removal of buckets.
-    Full,
-    /// Read, write, delete and list.
-    Backup,
-    /// Read and list.
-    Read,
-}
-
 /// Carries out the command.
 ///
 /// # Errors
 ///
 /// When a file cannot be read or written, or the cluster refuses or does not answer.
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
-    if session.tenant.is_some()
-        && let Command::Key(key) = &command
-        && let KeyCommand::Limit { id, .. }
-        | KeyCommand::Suspend { id }
-        | KeyCommand::Resume { id }
-        | KeyCommand::Rm { id } = key
-        && let Some(key) = session.admin().await?.access_keys(None).await?.iter().find(|key| key.id == *id)
-    {
-        session.check_owner(&format!("access key {id}"), Some(&key.tenant))?;
-    }
     match command {
         Command::Verify { bucket, resume } => {
             return verify::run(session, bucket.as_ref(), resume.as_deref()).await;
@@ -151,189 +52,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::SealingKey(arguments) => return sealing_key::run(session, arguments).await,
         Command::TenantKey(command) => return tenant_key::run(session, command).await,
         Command::Encryption(command) => encryption::run(session, command).await?,
-        Command::Key(KeyCommand::Add(new)) => add(session, &new).await?,
-        Command::Key(KeyCommand::Ls) => list(session).await?,
-        Command::Key(KeyCommand::Limit { id, limits, then }) => {
-            loss_limits::limit_key(session, &id, limits, then).await?
-        }
-        Command::Key(KeyCommand::Suspend { id }) => loss_limits::suspend_key(session, &id, true).await?,
-        Command::Key(KeyCommand::Resume { id }) => loss_limits::suspend_key(session, &id, false).await?,
-        Command::Key(KeyCommand::Rm { id }) => {
-            session.admin().await?.delete_access_key(&id).await?;
-            session
-                .format
-                .print(&json!({ "id": id, "removed": true }), || format!("access key {id} is removed"));
-        }
+        Command::Key(command) => key::run(session, command).await?,
     }
     Ok(ExitCode::SUCCESS)
-}
-
-async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
-    let config = session.s3()?;
-    let ring = KeyFile::read(&config.sealing_key)?.ring;
-    let rng = OsRng::new();
-    let (id, secret) = match (&new.import, &new.secret_file) {
-        (Some(id), Some(file)) => {
-            let secret =
-                os::text::read(file).with_context(|| format!("{}: cannot be read", file.display()))?;
-            let secret = secret.trim().to_owned();
-            if secret.is_empty() {
-                bail!("{}: the file contains no secret", file.display());
-            }
-            (id.clone(), secret)
-        }
-        _ => access_keys::random(&rng),
-    };
-    let preset = match new.preset {
-        PresetName::Full => Preset::Full,
-        PresetName::Backup => Preset::Backup,
-        PresetName::Read => Preset::Read,
-    };
-    let mut grant = preset.grant(new.bucket.as_ref(), &new.prefix);
-    grant.rights.extend(new.lock.then_some(i32::from(Right::Lock)));
-    grant.rights.extend(new.bypass.then_some(i32::from(Right::Bypass)));
-    grant.rights.dedup();
-    if new.delete_versions {
-        anyhow::ensure!(
-            preset != Preset::Read,
-            "--delete-versions needs a preset that may delete: use --preset backup"
-        );
-        grant.push_rights(Right::DeleteVersions);
-    }
-    let grants = vec![grant];
-    let tenant = session.tenant().await?;
-    if let Some(name) = new.bucket.as_ref().filter(|_| preset != Preset::Full)
-        && tenant.buckets().await.is_ok_and(|buckets| buckets.iter().all(|it| it.name != name.as_str()))
-    {
-        note(&format!(
-            "there is no bucket {name}, and this key cannot create it: use `clusterctl bucket create`"
-        ));
-    }
-    let tenant = tenant.name().to_string();
-    let cluster = session.connect().await?;
-    let expires_ms = if new.days == 0 {
-        0
-    } else {
-        let end = new.days.checked_mul(DAY_MS).and_then(|life| life.checked_add(cluster.now().as_millis()));
-        end.context("--days is too large: use --days 0 for a key that never expires")?
-    };
-    let key = AccessKey {
-        id: id.clone(),
-        tenant,
-        grants,
-        description: new.description.clone(),
-        expires_ms,
-        ..Default::default()
-    };
-    let key = access_keys::seal(&cluster, &ring, key, &secret).await?;
-    anyhow::ensure!(
-        !session.is_operator() || !keys::rotation::is_foreign(&cluster, &ring).await?,
-        "no running gateway has a sealing key of {}, so none would accept the access key: use the gateways' file",
-        config.sealing_key.display()
-    );
-    let request = match approval::submit(session, Change::AddAccessKey(key.clone()), false).await? {
-        Submitted::Made(_) => None,
-        Submitted::Signed(request) => Some(*request),
-    };
-    let mut told = key_json(&key);
-    told["request"] = json!(request.as_ref().map(Request::to_json));
-    told["secret"] = json!(secret);
-    told["endpoint"] = json!(config.endpoint);
-    session.format.print(&told, || {
-        let expires = if expires_ms == 0 { "never".to_owned() } else { time(expires_ms) };
-        let may = key.grants.iter().map(grant_text).collect::<Vec<_>>().join("; ");
-        format!(
-            "access key  {id}\nsecret      {secret}   (shown this once)\ntenant      {}\nmay         {may}\nexpires     {expires}\n{}",
-            key.tenant,
-            request.as_ref().map_or_else(|| lines(&config, &id, &secret, new), Request::to_text)
-        )
-    });
-    request.map_or(Ok(()), |request| request.outcome())
-}
-
-/// Example commands that use the key.
-fn lines(config: &S3, id: &str, secret: &str, new: &NewKey) -> String {
-    let endpoint = config.endpoint.as_deref().unwrap_or("https://S3-GATEWAY");
-    let bucket = new.bucket.as_ref().map_or("BUCKET", BucketName::as_str);
-    let place = format!("{bucket}/{}", new.prefix);
-    let place = place.trim_end_matches('/');
-    format!(
-        "\nexport AWS_ACCESS_KEY_ID={id} AWS_SECRET_ACCESS_KEY={} AWS_DEFAULT_REGION=us-east-1\n\
-         restic -r {} init\n\
-         rclone --s3-provider Other --s3-env-auth --s3-endpoint {endpoint} ls {}\n\
-         aws --endpoint-url {endpoint} s3 ls {}",
-        shell_word(secret),
-        shell_word(&format!("s3:{endpoint}/{place}")),
-        shell_word(&format!(":s3:{place}")),
-        shell_word(&format!("s3://{place}/")),
-    )
-}
-
-async fn list(session: &Session) -> anyhow::Result<()> {
-    let keys = session.admin().await?.access_keys(session.tenant.as_ref()).await?;
-    session.format.print(&keys.iter().map(key_json).collect::<Value>(), || key_table(&keys));
-    Ok(())
-}
-
-pub(crate) fn key_table(keys: &[AccessKey]) -> String {
-    let row = |key: &AccessKey| {
-        let expires = if key.expires_ms == 0 { "never".to_owned() } else { time(key.expires_ms) };
-        let may = key.grants.iter().map(grant_text).collect::<Vec<_>>().join("; ");
-        let last_use =
-            key.last_use.as_ref().map(|last| format!("{} from {}", time(last.time_ms), last.address));
-        let suspended =
-            (key.suspended_ms != 0).then(|| format!("suspended since {}", time(key.suspended_ms)));
-        vec![
-            key.id.clone(),
-            key.tenant.clone(),
-            may,
-            time(key.created_ms),
-            expires,
-            key.description.clone(),
-            last_use.unwrap_or_else(|| "not seen".to_owned()),
-            suspended.or_else(|| key.limit.map(loss_limits::text)).unwrap_or_default(),
-        ]
-    };
-    let header = ["access key", "tenant", "may", "created", "expires", "description", "last use", "limit"];
-    table(&header, &[], keys.iter().map(row).collect())
-}
-
-fn right_name(right: i32) -> &'static str {
-    match Right::try_from(right) {
-        Ok(Right::Read) => "read",
-        Ok(Right::Write) => "write",
-        Ok(Right::Delete) => "delete",
-        Ok(Right::List) => "list",
-        Ok(Right::Configure) => "configure",
-        Ok(Right::Lock) => "lock",
-        Ok(Right::Bypass) => "bypass",
-        Ok(Right::DeleteVersions) => "delete-versions",
-        Ok(Right::Unspecified) | Err(_) => "unknown",
-    }
-}
-
-fn grant_text(grant: &Grant) -> String {
-    let rights: Vec<&str> = grant.rights.iter().map(|right| right_name(*right)).collect();
-    let bucket = if grant.bucket.is_empty() { "all buckets" } else { &grant.bucket };
-    let prefix = String::from_utf8_lossy(&grant.prefix);
-    let below = if prefix.is_empty() { String::new() } else { format!("/{prefix}") };
-    format!("{} in {bucket}{below}", rights.join(", "))
-}
-
-pub(crate) fn key_json(key: &AccessKey) -> Value {
-    let grant = |grant: &Grant| {
-        json!({
-            "bucket": grant.bucket, "prefix": String::from_utf8_lossy(&grant.prefix),
-            "rights": grant.rights.iter().map(|right| right_name(*right)).collect::<Vec<_>>(),
-        })
-    };
-    json!({
-        "id": key.id, "tenant": key.tenant, "description": key.description,
-        "grants": key.grants.iter().map(grant).collect::<Vec<_>>(),
-        "created_ms": key.created_ms, "expires_ms": key.expires_ms,
-        "expires": (key.expires_ms != 0).then(|| Timestamp::from_millis(key.expires_ms).to_string()),
-        "last_use_ms": key.last_use.as_ref().map(|last| last.time_ms),
-        "last_use_address": key.last_use.as_ref().map(|last| &last.address),
-        "suspended_ms": (key.suspended_ms != 0).then_some(key.suspended_ms), "deleted_limit": key.limit.map(loss_limits::to_json),
-    })
 }

@@ -6,7 +6,7 @@ use proto::limits::DAY_MS;
 use proto::{ErrorCode, Serial, TenantName, Timestamp, wire};
 use serde_json::{Value, json};
 
-use crate::s3::{key_json, key_table};
+use crate::s3::key::{key_json, key_table};
 use crate::shared::arguments::parse_time;
 use crate::shared::output::{count, exact_time, labelled, quantity_json, quantity_text, table, time};
 use crate::shared::progress::spinner;
