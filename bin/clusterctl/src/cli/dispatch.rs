@@ -15,9 +15,9 @@ use super::help;
 use crate::shared::session::Session;
 use crate::shared::{approval, output};
 use crate::{
-    approve, audit, bench, bucket, can_stop, cert, disk, energy, health, import, lock, maintenance, meta,
-    node, object, offline, plan, portal, profile, protect, prove, recode, s3, scrub, status, task, tenant,
-    upgrade, upload, usage, vault, whatif,
+    approve, audit, bench, bucket, can_stop, cert, disk, energy, group, health, import, lock, maintenance,
+    meta, node, object, offline, plan, portal, profile, protect, prove, rebalance, recode, s3, scrub, status,
+    task, tenant, upgrade, upload, usage, vault, whatif,
 };
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
@@ -32,7 +32,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Rebalance { command: Some(command), .. } => rebalance(session, command).await?,
         Command::Scrub(command) => scrub::run(session, command).await?,
         Command::Task(command) => task(session, command).await?,
-        Command::Group(GroupCommand::Ls { problems }) => disk::groups(session, problems).await?,
+        Command::Group(GroupCommand::Ls { problems }) => group::list(session, problems).await?,
         Command::Meta(command) => return meta(session, command).await,
         Command::Whatif(arguments) => whatif::run(session, &arguments).await?,
         Command::Plan(arguments) => return plan::run(session, &arguments).await,
@@ -69,21 +69,21 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
 
 async fn rebalance(session: &Session, command: RebalanceCommand) -> anyhow::Result<()> {
     match command {
-        RebalanceCommand::Status => task::rebalance_status(session).await,
-        RebalanceCommand::Pause => task::set_rebalance(session, TaskState::Paused).await,
-        RebalanceCommand::Resume => task::set_rebalance(session, TaskState::Running).await,
-        RebalanceCommand::Cancel => task::set_rebalance(session, TaskState::Cancelled).await,
+        RebalanceCommand::Status => rebalance::rebalance_status(session).await,
+        RebalanceCommand::Pause => crate::rebalance::set_rebalance(session, TaskState::Paused).await,
+        RebalanceCommand::Resume => rebalance::set_rebalance(session, TaskState::Running).await,
+        RebalanceCommand::Cancel => rebalance::set_rebalance(session, TaskState::Cancelled).await,
     }
 }
 
 async fn node(session: &Session, command: NodeCommand) -> anyhow::Result<()> {
     match command {
-        NodeCommand::Ls => disk::nodes(session).await,
+        NodeCommand::Ls => node::list(session).await,
         NodeCommand::Drain { node, options } => task::drain_node(session, NodeId(node), &options).await,
-        NodeCommand::Confirm { node } => task::confirm_node(session, NodeId(node)).await,
-        NodeCommand::Undrain { node } => task::undrain_node(session, NodeId(node)).await,
+        NodeCommand::Confirm { node } => node::confirm_node(session, NodeId(node)).await,
+        NodeCommand::Undrain { node } => node::undrain_node(session, NodeId(node)).await,
         NodeCommand::Limit(arguments) => node::limit::run(session, arguments).await,
-        NodeCommand::Rm { node, yes } => task::remove_node(session, NodeId(node), yes).await,
+        NodeCommand::Rm { node, yes } => node::remove_node(session, NodeId(node), yes).await,
     }
 }
 
@@ -93,7 +93,7 @@ async fn disk(session: &Session, command: DiskCommand) -> anyhow::Result<()> {
         DiskCommand::Show { disk } => disk::device::show(session, disk).await,
         DiskCommand::Locate { disk, off } => disk::device::locate(session, disk, !off).await,
         DiskCommand::Drain { disk, options } => task::drain_disk(session, DiskId(disk), &options).await,
-        DiskCommand::Undrain { disk } => task::undrain_disk(session, DiskId(disk)).await,
+        DiskCommand::Undrain { disk } => disk::undrain_disk(session, DiskId(disk)).await,
         DiskCommand::Replace { disk, new, options } => {
             disk::replace::replace(session, DiskId(disk), new.map(DiskId), &options).await
         }

@@ -1,68 +1,15 @@
-//! `clusterctl node ls`, `disk ls`, `group ls`.
+//! `clusterctl disk`: the disks of the storage nodes.
 
 pub(crate) mod device;
 pub(crate) mod replace;
 
-use monitor::summary::served_disks;
 use proto::text::hex;
-use proto::{ShardName, wire};
+use proto::{DiskId, ShardName, wire};
 use serde_json::{Value, json};
 use wire::DiskTrouble;
 
-use crate::shared::output::{duty, health, size, table, time, view, volumes};
+use crate::shared::output::{duty, health, size, table, time, view};
 use crate::shared::session::Session;
-
-/// Prints the nodes.
-///
-/// # Errors
-///
-/// When no metadata server answers.
-pub(crate) async fn nodes(session: &Session) -> anyhow::Result<()> {
-    let status = session.admin().await?.status().await?;
-    let heard =
-        |ms: Option<u64>| ms.map_or_else(|| "never".to_owned(), |ms| format!("{:.1} s ago", seconds(ms)));
-    let nodes: Vec<(wire::Node, &wire::NodeStatus)> =
-        status.nodes.iter().filter_map(|status| Some((status.node.clone()?, status))).collect();
-    let disks = |node: u32| served_disks(&status).filter(|(disk, _)| disk.node == node).count();
-    let health_of =
-        |node: &wire::Node| if is_removed(&status, node) { "removed" } else { health(node.health) };
-    let is_unconfirmed = |node: &wire::Node| {
-        let mut disks = status.disks.iter().flat_map(|status| &status.disk);
-        disks.any(|disk| disk.node == node.id && disk.duty_reason == placement::labels::UNCONFIRMED)
-    };
-    let to_json = |(node, status): &(wire::Node, &wire::NodeStatus)| {
-        json!({
-            "id": node.id, "site": node.site, "rack": node.rack, "address": node.address,
-            "health": health_of(node), "disks": disks(node.id), "heard_ms_ago": status.heard_ms_ago,
-            "unreachable": status.is_unreachable, "unconfirmed": is_unconfirmed(node), "volumes": volumes(&status.volumes),
-            "other_daemon": status.rival.as_ref().map(|rival| rival.address.clone()),
-        })
-    };
-    session.format.print(&nodes.iter().map(to_json).collect::<Value>(), || {
-        let row = |(node, status): &(wire::Node, &wire::NodeStatus)| {
-            vec![
-                node.id.to_string(),
-                node.site.clone(),
-                format!("{}{}", node.rack, if is_unconfirmed(node) { ", unconfirmed" } else { "" }),
-                node.address.clone(),
-                format!("{}{}", health_of(node), if status.is_unreachable { ", unreachable" } else { "" }),
-                disks(node.id).to_string(),
-                heard(status.heard_ms_ago),
-            ]
-        };
-        let header = ["node", "site", "rack", "address", "health", "disks", "heard"];
-        view(&status, &table(&header, &[0, 5], nodes.iter().map(row).collect()))
-    });
-    Ok(())
-}
-
-/// Whether the node was removed permanently. Its id is never used again.
-fn is_removed(status: &wire::GetStatusReply, node: &wire::Node) -> bool {
-    let disks = status.disks.iter().filter_map(|status| status.disk.as_ref());
-    let mut disks = disks.filter(|disk| disk.node == node.id).peekable();
-    let is_retired = disks.peek().is_some() && disks.all(|disk| disk.duty() == wire::Duty::Retired);
-    is_retired && health(node.health) != "up"
-}
 
 /// Prints the disks.
 ///
@@ -151,76 +98,23 @@ fn trouble(trouble: DiskTrouble) -> Option<&'static str> {
     }
 }
 
-/// Prints all placement groups, or only those that are incomplete or below policy.
-///
-/// # Errors
-///
-/// When no metadata server answers.
-pub(crate) async fn groups(session: &Session, only_problems: bool) -> anyhow::Result<()> {
-    let map = session.admin().await?.map().await?;
-    let rebuilding = i32::from(wire::SlotState::Rebuilding);
-    let profile =
-        |id: u32| map.profiles.iter().find(|p| p.id == id).map_or_else(|| id.to_string(), |p| p.name.clone());
-    let fine =
-        |group: &wire::Group| !group.below_policy && group.slots.iter().all(|slot| slot.state != rebuilding);
-    let groups: Vec<&wire::Group> = map.groups.iter().filter(|g| !only_problems || !fine(g)).collect();
-    let to_json = |group: &&wire::Group| {
-        let slot = |slot: &wire::Slot| {
-            json!({
-                "disk": slot.disk, "rebuilding": slot.state == rebuilding,
-                "source_disk": (slot.source_disk != 0).then_some(slot.source_disk),
-                "since_epoch": slot.since_epoch,
-            })
-        };
-        json!({
-            "id": group.id, "profile": profile(group.profile), "epoch": group.epoch,
-            "below_policy": group.below_policy, "slots": group.slots.iter().map(slot).collect::<Vec<_>>(),
-        })
-    };
-    session.format.print(&groups.iter().map(to_json).collect::<Value>(), || {
-        let slot = |slot: &wire::Slot| {
-            if slot.state == rebuilding && slot.source_disk != 0 {
-                format!("{}<-{}", slot.disk, slot.source_disk)
-            } else if slot.state == rebuilding {
-                format!("{}*", slot.disk)
-            } else {
-                slot.disk.to_string()
-            }
-        };
-        let row = |group: &&wire::Group| {
-            vec![
-                group.id.to_string(),
-                profile(group.profile),
-                group.epoch.to_string(),
-                if group.below_policy { "below" } else { "legal" }.to_owned(),
-                group.slots.iter().map(slot).collect::<Vec<_>>().join(" "),
-            ]
-        };
-        let header = [
-            "group",
-            "profile",
-            "epoch",
-            "policy",
-            "disks by slot (a<-b: a is being rebuilt, b still serves; a*: a is being rebuilt)",
-        ];
-        format!(
-            "cluster map, version {}\n{}",
-            map.version,
-            table(&header, &[0, 2], groups.iter().map(row).collect())
-        )
-    });
-    Ok(())
-}
-
 /// A stripe whose shard cannot be reconstructed.
 fn aside_json(aside: &wire::SetAside) -> Value {
     let shard = aside.shard.clone().and_then(|shard| ShardName::try_from(shard).ok());
     json!({ "shard": shard.map(|shard| shard.to_string()), "object": aside.object, "reason": aside.reason })
 }
 
-#[allow(clippy::cast_precision_loss)]
-fn seconds(millis: u64) -> f64 {
-    millis as f64 / 1000.0
+/// Returns a disk to service.
+///
+/// # Errors
+///
+/// What the cluster refused.
+pub(crate) async fn undrain_disk(session: &Session, disk: DiskId) -> anyhow::Result<()> {
+    session.admin().await?.undrain_disk(disk).await?;
+    session.format.print(&json!({ "disk": disk.0, "in_service": true }), || {
+        format!("disk {disk} is in service again; to move slots to it: clusterctl rebalance")
+    });
+    Ok(())
 }
 
 #[cfg(test)]
@@ -235,25 +129,5 @@ mod tests {
         let aside = wire::SetAside { shard: Some(shard), reason, object, ..Default::default() };
         let name = format!("4/{}/2/3", "01".repeat(16));
         assert_eq!(aside_json(&aside), json!({ "shard": name, "object": "t/b/k", "reason": "too few" }));
-    }
-
-    /// A node counts as removed if all its disks are retired. A node without disks, or with a serving disk, does not.
-    #[test]
-    fn removed_nodes_are_marked() {
-        let node = |health: wire::Health| wire::Node { id: 1, health: health.into(), ..Default::default() };
-        let status = |duties: &[wire::Duty]| wire::GetStatusReply {
-            disks: duties
-                .iter()
-                .map(|duty| wire::Disk { node: 1, duty: (*duty).into(), ..Default::default() })
-                .map(|disk| wire::DiskStatus { disk: Some(disk), ..Default::default() })
-                .collect(),
-            ..Default::default()
-        };
-        use wire::Duty::{Retired, Unspecified};
-        let down = node(wire::Health::Down);
-        assert!(is_removed(&status(&[Retired, Retired]), &down));
-        assert!(!is_removed(&status(&[Retired, Unspecified]), &down));
-        assert!(!is_removed(&status(&[]), &down));
-        assert!(!is_removed(&status(&[Retired]), &node(wire::Health::Up)));
     }
 }

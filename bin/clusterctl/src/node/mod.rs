@@ -1,3 +1,150 @@
 //! `clusterctl node`: the storage nodes.
 
 pub(crate) mod limit;
+
+use monitor::summary::served_disks;
+use proto::{DiskId, NodeId, wire};
+use serde_json::{Value, json};
+
+use crate::shared::output::{health, table, view, volumes};
+use crate::shared::question::ask;
+use crate::shared::session::Session;
+
+/// Prints the nodes.
+///
+/// # Errors
+///
+/// When no metadata server answers.
+pub(crate) async fn list(session: &Session) -> anyhow::Result<()> {
+    let status = session.admin().await?.status().await?;
+    let heard =
+        |ms: Option<u64>| ms.map_or_else(|| "never".to_owned(), |ms| format!("{:.1} s ago", seconds(ms)));
+    let nodes: Vec<(wire::Node, &wire::NodeStatus)> =
+        status.nodes.iter().filter_map(|status| Some((status.node.clone()?, status))).collect();
+    let disks = |node: u32| served_disks(&status).filter(|(disk, _)| disk.node == node).count();
+    let health_of =
+        |node: &wire::Node| if is_removed(&status, node) { "removed" } else { health(node.health) };
+    let is_unconfirmed = |node: &wire::Node| {
+        let mut disks = status.disks.iter().flat_map(|status| &status.disk);
+        disks.any(|disk| disk.node == node.id && disk.duty_reason == placement::labels::UNCONFIRMED)
+    };
+    let to_json = |(node, status): &(wire::Node, &wire::NodeStatus)| {
+        json!({
+            "id": node.id, "site": node.site, "rack": node.rack, "address": node.address,
+            "health": health_of(node), "disks": disks(node.id), "heard_ms_ago": status.heard_ms_ago,
+            "unreachable": status.is_unreachable, "unconfirmed": is_unconfirmed(node), "volumes": volumes(&status.volumes),
+            "other_daemon": status.rival.as_ref().map(|rival| rival.address.clone()),
+        })
+    };
+    session.format.print(&nodes.iter().map(to_json).collect::<Value>(), || {
+        let row = |(node, status): &(wire::Node, &wire::NodeStatus)| {
+            vec![
+                node.id.to_string(),
+                node.site.clone(),
+                format!("{}{}", node.rack, if is_unconfirmed(node) { ", unconfirmed" } else { "" }),
+                node.address.clone(),
+                format!("{}{}", health_of(node), if status.is_unreachable { ", unreachable" } else { "" }),
+                disks(node.id).to_string(),
+                heard(status.heard_ms_ago),
+            ]
+        };
+        let header = ["node", "site", "rack", "address", "health", "disks", "heard"];
+        view(&status, &table(&header, &[0, 5], nodes.iter().map(row).collect()))
+    });
+    Ok(())
+}
+
+/// Whether the node was removed permanently. Its id is never used again.
+pub(crate) fn is_removed(status: &wire::GetStatusReply, node: &wire::Node) -> bool {
+    let disks = status.disks.iter().filter_map(|status| status.disk.as_ref());
+    let mut disks = disks.filter(|disk| disk.node == node.id).peekable();
+    let is_retired = disks.peek().is_some() && disks.all(|disk| disk.duty() == wire::Duty::Retired);
+    is_retired && health(node.health) != "up"
+}
+
+#[allow(clippy::cast_precision_loss)]
+fn seconds(millis: u64) -> f64 {
+    millis as f64 / 1000.0
+}
+
+/// Returns the disks of a node to service.
+///
+/// # Errors
+///
+/// What the cluster refused.
+pub(crate) async fn undrain_node(session: &Session, node: NodeId) -> anyhow::Result<()> {
+    session.admin().await?.undrain_node(node).await?;
+    session.format.print(&json!({ "node": node.0, "in_service": true }), || {
+        format!(
+            "the drained disks of node {node} are in service again; to move slots to them: clusterctl rebalance"
+        )
+    });
+    Ok(())
+}
+
+/// Confirms the label of a node. The disks that wait for this return to service, while drained disks stay drained.
+///
+/// # Errors
+///
+/// When the node is not known, or the cluster refuses.
+pub(crate) async fn confirm_node(session: &Session, id: NodeId) -> anyhow::Result<()> {
+    let admin = session.admin().await?;
+    let map = admin.map().await?;
+    let Some(wire::Node { site, rack, .. }) = map.nodes.iter().find(|node| node.id == id.0) else {
+        anyhow::bail!("there is no node {id}: see `clusterctl node ls`");
+    };
+    let waits = |disk: &&wire::Disk| disk.node == id.0 && disk.duty_reason == placement::labels::UNCONFIRMED;
+    let waiting = Vec::from_iter(map.disks.iter().filter(waits).map(|disk| disk.id));
+    for disk in &waiting {
+        admin.undrain_disk(DiskId(*disk)).await?;
+    }
+    session.format.print(&json!({ "node": id.0, "site": site, "rack": rack, "disks": waiting }), || {
+        if waiting.is_empty() {
+            format!("node {id} in {site}/{rack} needs no confirmation")
+        } else {
+            format!("node {id} is confirmed in {site}/{rack}; to move slots to it: clusterctl rebalance")
+        }
+    });
+    Ok(())
+}
+
+/// Removes a node: its disks are retired permanently.
+///
+/// # Errors
+///
+/// When the cluster refuses, because the node still has slots or still answers.
+pub(crate) async fn remove_node(session: &Session, node: NodeId, yes: bool) -> anyhow::Result<()> {
+    let cluster = session.connect().await?;
+    let question = format!("retire all disks of node {node} permanently?");
+    ask(session, yes, &question, &format!("to retire them: clusterctl node rm {node} --yes"))?;
+    cluster.admin().forget_node(node).await?;
+    session.format.print(&json!({ "node": node.0, "removed": true }), || {
+        format!("node {node} is removed: its disks are retired, and their ids are never used again")
+    });
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A node counts as removed if all its disks are retired. A node without disks, or with a serving disk, does not.
+    #[test]
+    fn removed_nodes_are_marked() {
+        let node = |health: wire::Health| wire::Node { id: 1, health: health.into(), ..Default::default() };
+        let status = |duties: &[wire::Duty]| wire::GetStatusReply {
+            disks: duties
+                .iter()
+                .map(|duty| wire::Disk { node: 1, duty: (*duty).into(), ..Default::default() })
+                .map(|disk| wire::DiskStatus { disk: Some(disk), ..Default::default() })
+                .collect(),
+            ..Default::default()
+        };
+        use wire::Duty::{Retired, Unspecified};
+        let down = node(wire::Health::Down);
+        assert!(is_removed(&status(&[Retired, Retired]), &down));
+        assert!(!is_removed(&status(&[Retired, Unspecified]), &down));
+        assert!(!is_removed(&status(&[]), &down));
+        assert!(!is_removed(&status(&[Retired]), &node(wire::Health::Up)));
+    }
+}

@@ -1,6 +1,6 @@
-//! `clusterctl task` and `clusterctl rebalance status|pause|resume|cancel`.
+//! The subcommands of `clusterctl task`.
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use futures_util::future::OptionFuture;
 use proto::{printable, wire};
 use serde_json::Value;
@@ -72,21 +72,6 @@ pub(crate) async fn show(session: &Session, id: u32) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Prints the running rebalance, or the last one.
-///
-/// # Errors
-///
-/// When there was no rebalance, or no metadata server answers.
-pub(crate) async fn rebalance_status(session: &Session) -> anyhow::Result<()> {
-    let tasks = session.admin().await?.tasks().await?;
-    let rebalances = tasks.tasks.iter().filter(|task| task.kind() == TaskKind::Rebalance);
-    let Some(task) = rebalances.max_by_key(|task| (task.is_active(), task.id)) else {
-        bail!("there was no rebalance: begin one with `clusterctl rebalance`");
-    };
-    print(session, task, pace(&tasks, task.id));
-    Ok(())
-}
-
 /// Running scrubs.
 pub(crate) fn scrubs(tasks: &wire::ListTasksReply) -> Vec<&wire::Task> {
     tasks.tasks.iter().filter(|task| task.kind() == TaskKind::Scrub && task.is_active()).collect()
@@ -99,23 +84,6 @@ pub(crate) fn scrubs(tasks: &wire::ListTasksReply) -> Vec<&wire::Task> {
 /// What the cluster refused.
 pub(crate) async fn set(session: &Session, id: u32, state: TaskState) -> anyhow::Result<()> {
     change(session, wire::SetTask { id, state: state.into(), ..Default::default() }).await
-}
-
-/// Pauses, resumes or cancels the running rebalance.
-///
-/// # Errors
-///
-/// When no rebalance is running, or the cluster refuses.
-pub(crate) async fn set_rebalance(session: &Session, state: TaskState) -> anyhow::Result<()> {
-    let admin = session.admin().await?;
-    let tasks = admin.tasks().await?;
-    let mut active = tasks.tasks.iter().filter(|task| task.is_active());
-    let Some(task) = active.find(|task| task.kind() == TaskKind::Rebalance) else {
-        bail!("no rebalance is running: see `clusterctl task ls`");
-    };
-    let set = wire::SetTask { id: task.id, state: state.into(), ..Default::default() };
-    print(session, &admin.set_task(set).await?, None);
-    Ok(())
 }
 
 /// Sets the rate limit of a task.
@@ -138,7 +106,7 @@ async fn change(session: &Session, set: wire::SetTask) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn print(session: &Session, task: &wire::Task, pace: Option<&wire::TaskPace>) {
+pub(crate) fn print(session: &Session, task: &wire::Task, pace: Option<&wire::TaskPace>) {
     session.format.print(&to_json(task, pace), || show_text(task, pace));
 }
 

@@ -11,16 +11,14 @@ mod progress;
 pub(crate) mod restore;
 mod watch;
 
-use proto::{DiskId, NodeId, wire};
+use proto::wire;
 use serde_json::{Value, json};
 
 pub(crate) use begin::{delete, drain_disk, drain_node, fail_disk, rebalance, scrub};
-pub(crate) use list::{list, rebalance_status, scrubs, set, set_limit, set_rebalance, show};
+pub(crate) use list::{list, print, scrubs, set, set_limit, show};
 pub(crate) use watch::watch;
 
 use crate::shared::arguments::Rate;
-use crate::shared::question::ask;
-use crate::shared::session::Session;
 use job::Job;
 use wire::TaskKind;
 
@@ -56,76 +54,6 @@ pub(crate) struct Deletion {
     /// Do not wait until it is done.
     #[arg(long, requires = "with_objects")]
     no_wait: bool,
-}
-
-/// Returns the disks of a node to service.
-///
-/// # Errors
-///
-/// What the cluster refused.
-pub(crate) async fn undrain_node(session: &Session, node: NodeId) -> anyhow::Result<()> {
-    session.admin().await?.undrain_node(node).await?;
-    session.format.print(&json!({ "node": node.0, "in_service": true }), || {
-        format!(
-            "the drained disks of node {node} are in service again; to move slots to them: clusterctl rebalance"
-        )
-    });
-    Ok(())
-}
-
-/// Confirms the label of a node. The disks that wait for this return to service, while drained disks stay drained.
-///
-/// # Errors
-///
-/// When the node is not known, or the cluster refuses.
-pub(crate) async fn confirm_node(session: &Session, id: NodeId) -> anyhow::Result<()> {
-    let admin = session.admin().await?;
-    let map = admin.map().await?;
-    let Some(wire::Node { site, rack, .. }) = map.nodes.iter().find(|node| node.id == id.0) else {
-        anyhow::bail!("there is no node {id}: see `clusterctl node ls`");
-    };
-    let waits = |disk: &&wire::Disk| disk.node == id.0 && disk.duty_reason == placement::labels::UNCONFIRMED;
-    let waiting = Vec::from_iter(map.disks.iter().filter(waits).map(|disk| disk.id));
-    for disk in &waiting {
-        admin.undrain_disk(DiskId(*disk)).await?;
-    }
-    session.format.print(&json!({ "node": id.0, "site": site, "rack": rack, "disks": waiting }), || {
-        if waiting.is_empty() {
-            format!("node {id} in {site}/{rack} needs no confirmation")
-        } else {
-            format!("node {id} is confirmed in {site}/{rack}; to move slots to it: clusterctl rebalance")
-        }
-    });
-    Ok(())
-}
-
-/// Returns a disk to service.
-///
-/// # Errors
-///
-/// What the cluster refused.
-pub(crate) async fn undrain_disk(session: &Session, disk: DiskId) -> anyhow::Result<()> {
-    session.admin().await?.undrain_disk(disk).await?;
-    session.format.print(&json!({ "disk": disk.0, "in_service": true }), || {
-        format!("disk {disk} is in service again; to move slots to it: clusterctl rebalance")
-    });
-    Ok(())
-}
-
-/// Removes a node: its disks are retired permanently.
-///
-/// # Errors
-///
-/// When the cluster refuses, because the node still has slots or still answers.
-pub(crate) async fn remove_node(session: &Session, node: NodeId, yes: bool) -> anyhow::Result<()> {
-    let cluster = session.connect().await?;
-    let question = format!("retire all disks of node {node} permanently?");
-    ask(session, yes, &question, &format!("to retire them: clusterctl node rm {node} --yes"))?;
-    cluster.admin().forget_node(node).await?;
-    session.format.print(&json!({ "node": node.0, "removed": true }), || {
-        format!("node {node} is removed: its disks are retired, and their ids are never used again")
-    });
-    Ok(())
 }
 
 /// The unit in which tasks of this kind count their progress.

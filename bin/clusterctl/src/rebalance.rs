@@ -1,0 +1,40 @@
+//! `clusterctl rebalance`: moves slots from full disks to empty ones, and controls that task.
+
+use anyhow::bail;
+use proto::wire;
+use proto::wire::{TaskKind, TaskState};
+
+use crate::shared::session::Session;
+use crate::task::{pace, print};
+
+/// Prints the running rebalance, or the last one.
+///
+/// # Errors
+///
+/// When there was no rebalance, or no metadata server answers.
+pub(crate) async fn rebalance_status(session: &Session) -> anyhow::Result<()> {
+    let tasks = session.admin().await?.tasks().await?;
+    let rebalances = tasks.tasks.iter().filter(|task| task.kind() == TaskKind::Rebalance);
+    let Some(task) = rebalances.max_by_key(|task| (task.is_active(), task.id)) else {
+        bail!("there was no rebalance: begin one with `clusterctl rebalance`");
+    };
+    print(session, task, pace(&tasks, task.id));
+    Ok(())
+}
+
+/// Pauses, resumes or cancels the running rebalance.
+///
+/// # Errors
+///
+/// When no rebalance is running, or the cluster refuses.
+pub(crate) async fn set_rebalance(session: &Session, state: TaskState) -> anyhow::Result<()> {
+    let admin = session.admin().await?;
+    let tasks = admin.tasks().await?;
+    let mut active = tasks.tasks.iter().filter(|task| task.is_active());
+    let Some(task) = active.find(|task| task.kind() == TaskKind::Rebalance) else {
+        bail!("no rebalance is running: see `clusterctl task ls`");
+    };
+    let set = wire::SetTask { id: task.id, state: state.into(), ..Default::default() };
+    print(session, &admin.set_task(set).await?, None);
+    Ok(())
+}
