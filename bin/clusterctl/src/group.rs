@@ -1,17 +1,32 @@
 //! `clusterctl group`: the placement groups.
 
+use clap::Subcommand;
 use proto::wire;
 use serde_json::{Value, json};
 
 use crate::shared::output::table;
 use crate::shared::session::Session;
 
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// List the placement groups.
+    Ls {
+        /// Only groups with a slot that is being rebuilt, and groups below policy.
+        #[arg(long)]
+        problems: bool,
+    },
+}
+
+pub(crate) async fn run(session: &Session, Command::Ls { problems }: Command) -> anyhow::Result<()> {
+    list(session, problems).await
+}
+
 /// Prints all placement groups, or only those that are incomplete or below policy.
 ///
 /// # Errors
 ///
 /// When no metadata server answers.
-pub(crate) async fn list(session: &Session, only_problems: bool) -> anyhow::Result<()> {
+async fn list(session: &Session, only_problems: bool) -> anyhow::Result<()> {
     let map = session.admin().await?.map().await?;
     let rebuilding = i32::from(wire::SlotState::Rebuilding);
     let profile =

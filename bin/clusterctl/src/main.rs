@@ -10,6 +10,7 @@ mod bucket;
 mod can_stop;
 mod cert;
 mod cli;
+mod completions;
 mod disk;
 mod energy;
 mod group;

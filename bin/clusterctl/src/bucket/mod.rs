@@ -1,8 +1,9 @@
 //! `clusterctl bucket`: the buckets of a tenant.
 
-pub(crate) mod expiry;
-pub(crate) mod public;
+mod expiry;
+mod public;
 
+use clap::Subcommand;
 use proto::wire::change_request::Change;
 use proto::{BucketName, ProfileName, wire};
 use serde_json::{Value, json};
@@ -14,16 +15,64 @@ use crate::shared::quota::{Limits, tell_quota};
 use crate::shared::session::Session;
 use crate::task::{self, Deletion};
 
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create a bucket.
+    Create {
+        /// Name of the bucket.
+        name: BucketName,
+        /// The profile that encodes its objects.
+        #[arg(long)]
+        profile: ProfileName,
+    },
+    /// Set the profile of its new objects. For stored objects, see `recode`.
+    Set {
+        /// Name of the bucket.
+        name: BucketName,
+        /// The profile that encodes its objects from now on.
+        #[arg(long)]
+        profile: ProfileName,
+    },
+    /// Set the quota.
+    Quota {
+        /// Name of the bucket.
+        name: BucketName,
+        #[command(flatten)]
+        limits: Limits,
+    },
+    /// Show or remove its expiry rules. S3 clients set them.
+    Expiry(expiry::ExpiryArguments),
+    /// Show its public part, or allow or withdraw public access. S3 clients and the portal then publish.
+    Public(public::Arguments),
+    /// Remove an empty bucket, or a bucket with all its objects.
+    Rm {
+        /// Name of the bucket.
+        name: BucketName,
+        #[command(flatten)]
+        deletion: Deletion,
+    },
+    /// List the buckets.
+    Ls,
+}
+
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Create { name, profile } => create_bucket(session, &name, &profile).await,
+        Command::Set { name, profile } => set_bucket_profile(session, &name, &profile).await,
+        Command::Quota { name, limits } => limit_bucket(session, &name, limits).await,
+        Command::Rm { name, deletion } => remove_bucket(session, &name, &deletion).await,
+        Command::Expiry(arguments) => expiry::run(session, &arguments).await,
+        Command::Public(arguments) => public::run(session, &arguments).await,
+        Command::Ls => list_buckets(session).await,
+    }
+}
+
 /// Makes a bucket; nothing happens when it exists with the same profile.
 ///
 /// # Errors
 ///
 /// When the tenant or profile does not exist, or the bucket has another profile.
-pub(crate) async fn create_bucket(
-    session: &Session,
-    name: &BucketName,
-    profile: &ProfileName,
-) -> anyhow::Result<()> {
+async fn create_bucket(session: &Session, name: &BucketName, profile: &ProfileName) -> anyhow::Result<()> {
     let bucket = session.tenant().await?.create_bucket(name, profile).await?;
     session
         .format
@@ -36,7 +85,7 @@ pub(crate) async fn create_bucket(
 /// # Errors
 ///
 /// When the bucket or the profile does not exist.
-pub(crate) async fn set_bucket_profile(
+async fn set_bucket_profile(
     session: &Session,
     name: &BucketName,
     profile: &ProfileName,
@@ -54,7 +103,7 @@ pub(crate) async fn set_bucket_profile(
 /// # Errors
 ///
 /// When the tenant does not exist.
-pub(crate) async fn list_buckets(session: &Session) -> anyhow::Result<()> {
+async fn list_buckets(session: &Session) -> anyhow::Result<()> {
     let buckets = session.tenant().await?.buckets().await?;
     session.format.print(&buckets.iter().map(bucket_json).collect::<Value>(), || {
         let has_public = buckets.iter().any(wire::Bucket::is_public);
@@ -82,11 +131,7 @@ fn bucket_json(b: &wire::Bucket) -> Value {
 /// # Errors
 ///
 /// When there is no such bucket, when it has objects and `--with-objects` is not given, or when no metadata server answers.
-pub(crate) async fn remove_bucket(
-    session: &Session,
-    name: &BucketName,
-    deletion: &Deletion,
-) -> anyhow::Result<()> {
+async fn remove_bucket(session: &Session, name: &BucketName, deletion: &Deletion) -> anyhow::Result<()> {
     let tenant = session.tenant().await?;
     if deletion.with_objects {
         return task::delete(session, tenant.name(), Some(name), deletion).await;
@@ -114,7 +159,7 @@ pub(crate) async fn remove_bucket(
 /// # Errors
 ///
 /// When the tenant or bucket does not exist.
-pub(crate) async fn limit_bucket(session: &Session, name: &BucketName, limits: Limits) -> anyhow::Result<()> {
+async fn limit_bucket(session: &Session, name: &BucketName, limits: Limits) -> anyhow::Result<()> {
     let bucket = session.tenant().await?.bucket(name.clone());
     bucket.set(wire::SetBucket { quota: Some(limits.into()), ..Default::default() }).await?;
     tell_quota(session, &format!("bucket {name}"), bucket.settings().await?.quota, limits);

@@ -1,8 +1,9 @@
 //! `clusterctl disk`: the disks of the storage nodes.
 
-pub(crate) mod device;
-pub(crate) mod replace;
+mod device;
+mod replace;
 
+use clap::Subcommand;
 use proto::text::hex;
 use proto::{DiskId, ShardName, wire};
 use serde_json::{Value, json};
@@ -10,13 +11,82 @@ use wire::DiskTrouble;
 
 use crate::shared::output::{duty, health, size, table, time, view};
 use crate::shared::session::Session;
+use crate::task;
+use crate::task::moved::MoveOptions;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// List the disks.
+    Ls,
+    /// Show a disk's device, serial number, bay, SMART data and history.
+    Show {
+        /// Id of the disk.
+        disk: u32,
+    },
+    /// Switch on the light of a disk's bay, also after the disk has died.
+    Locate {
+        /// Id of the disk.
+        disk: u32,
+        /// Switch the light off.
+        #[arg(long)]
+        off: bool,
+    },
+    /// Move all slots off the disk, and wait. The disk still serves reads and writes meanwhile.
+    Drain {
+        /// Id of the disk.
+        disk: u32,
+        #[command(flatten)]
+        options: MoveOptions,
+    },
+    /// Return a drained disk to service.
+    Undrain {
+        /// Id of the disk.
+        disk: u32,
+    },
+    /// Replace a working or failed disk, step by step. Run the command again to continue an interrupted replacement.
+    Replace {
+        /// Id of the disk.
+        disk: u32,
+        /// Id of the new disk, if it is already registered.
+        #[arg(long, value_name = "DISK")]
+        new: Option<u32>,
+        #[command(flatten)]
+        options: MoveOptions,
+    },
+    /// Mark a disk as failed: the cluster moves its slots to other disks first, and writes no new data to it.
+    Fail {
+        /// Id of the disk.
+        disk: u32,
+        /// The reason, shown to other operators.
+        #[arg(long, default_value = "")]
+        reason: String,
+        #[command(flatten)]
+        options: MoveOptions,
+    },
+}
+
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Ls => disks(session).await,
+        Command::Show { disk } => device::show(session, disk).await,
+        Command::Locate { disk, off } => device::locate(session, disk, !off).await,
+        Command::Drain { disk, options } => task::drain_disk(session, DiskId(disk), &options).await,
+        Command::Undrain { disk } => undrain_disk(session, DiskId(disk)).await,
+        Command::Replace { disk, new, options } => {
+            replace::replace(session, DiskId(disk), new.map(DiskId), &options).await
+        }
+        Command::Fail { disk, reason, options } => {
+            task::fail_disk(session, DiskId(disk), reason, &options).await
+        }
+    }
+}
 
 /// Prints the disks.
 ///
 /// # Errors
 ///
 /// When no metadata server answers.
-pub(crate) async fn disks(session: &Session) -> anyhow::Result<()> {
+async fn disks(session: &Session) -> anyhow::Result<()> {
     let status = session.admin().await?.status().await?;
     let disks = || status.disks.iter().filter_map(|of_disk| Some((of_disk.disk.as_ref()?, of_disk)));
     session.format.print(&disks().map(|(disk, of_disk)| disk_json(&status, disk, of_disk)).collect::<Value>(), || {
@@ -58,11 +128,7 @@ fn health_of(status: &wire::GetStatusReply, disk: &wire::Disk) -> &'static str {
 }
 
 /// A disk as JSON.
-pub(crate) fn disk_json(
-    status: &wire::GetStatusReply,
-    disk: &wire::Disk,
-    of_disk: &wire::DiskStatus,
-) -> Value {
+fn disk_json(status: &wire::GetStatusReply, disk: &wire::Disk, of_disk: &wire::DiskStatus) -> Value {
     let report = of_disk.report.clone().unwrap_or_default();
     let mut json = json!({
         "id": disk.id, "uuid": hex(&disk.uuid), "node": disk.node, "name": disk.name,
@@ -109,7 +175,7 @@ fn aside_json(aside: &wire::SetAside) -> Value {
 /// # Errors
 ///
 /// What the cluster refused.
-pub(crate) async fn undrain_disk(session: &Session, disk: DiskId) -> anyhow::Result<()> {
+async fn undrain_disk(session: &Session, disk: DiskId) -> anyhow::Result<()> {
     session.admin().await?.undrain_disk(disk).await?;
     session.format.print(&json!({ "disk": disk.0, "in_service": true }), || {
         format!("disk {disk} is in service again; to move slots to it: clusterctl rebalance")

@@ -2,18 +2,71 @@
 
 pub(crate) mod backup;
 
-use proto::{check_address, wire};
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use proto::wire::change_request::Change;
+use proto::{MetaId, check_address, wire};
 use serde_json::{Value, json};
 
+use crate::shared::approval;
 use crate::shared::output::{table, view};
 use crate::shared::session::Session;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create the cluster: once, when its metadata servers run for the first time.
+    Bootstrap {
+        /// All metadata servers, as ID=HOST:PORT.
+        #[arg(required = true, value_parser = parse_member)]
+        members: Vec<wire::Member>,
+    },
+    /// List the metadata servers.
+    Ls,
+    /// Add a running server with an empty data directory. It begins as a learner and then becomes a voter.
+    Add {
+        /// The server as ID=HOST:PORT. The id must never have been used before.
+        #[arg(value_parser = parse_member)]
+        member: wire::Member,
+    },
+    /// Remove a server permanently. Its id is never used again.
+    Rm {
+        /// Id of the metadata server.
+        id: u64,
+    },
+    /// Make a server the leader.
+    Lead {
+        /// Id of the metadata server.
+        id: u64,
+    },
+    #[command(flatten)]
+    Backups(backup::Command),
+}
+
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
+    match command {
+        Command::Backups(command) => return backup::run(session, command).await,
+        Command::Bootstrap { members } => {
+            return bootstrap(session, members).await.map(|()| ExitCode::SUCCESS);
+        }
+        Command::Ls => {}
+        Command::Add { member: wire::Member { id, address, .. } } => {
+            approval::request(session, Change::AddMember(wire::AddMember { id, address }), false).await?;
+        }
+        Command::Rm { id } => {
+            approval::request(session, Change::RemoveMember(wire::RemoveMember { id }), false).await?;
+        }
+        Command::Lead { id } => session.admin().await?.transfer_leader(MetaId(id)).await?,
+    }
+    list_members(session).await.map(|()| ExitCode::SUCCESS)
+}
 
 /// Parses `1=10.0.0.1:7101`.
 ///
 /// # Errors
 ///
 /// An error message that contains the correct form.
-pub(crate) fn parse_member(text: &str) -> Result<wire::Member, String> {
+fn parse_member(text: &str) -> Result<wire::Member, String> {
     let wrong =
         || format!("{text:?} is not a metadata server: write ID=HOST:PORT, for example 1=10.0.0.1:7101");
     let (id, address) = text.split_once('=').ok_or_else(wrong)?;
@@ -27,7 +80,7 @@ pub(crate) fn parse_member(text: &str) -> Result<wire::Member, String> {
 /// # Errors
 ///
 /// When the cluster exists already, or not all members answer.
-pub(crate) async fn bootstrap(session: &Session, members: Vec<wire::Member>) -> anyhow::Result<()> {
+async fn bootstrap(session: &Session, members: Vec<wire::Member>) -> anyhow::Result<()> {
     let id = session.admin().await?.bootstrap(members).await?;
     session.format.print(&json!({ "cluster_id": id.to_string() }), || {
         format!("created cluster {id}\nnext: start the storage nodes, then clusterctl profile create")
@@ -40,7 +93,7 @@ pub(crate) async fn bootstrap(session: &Session, members: Vec<wire::Member>) -> 
 /// # Errors
 ///
 /// When no metadata server answers.
-pub(crate) async fn list_members(session: &Session) -> anyhow::Result<()> {
+async fn list_members(session: &Session) -> anyhow::Result<()> {
     let status = session.admin().await?.status().await?;
     let members: Vec<(wire::Member, &wire::MemberStatus)> =
         status.members.iter().filter_map(|status| Some((status.member.clone()?, status))).collect();

@@ -1,7 +1,8 @@
 //! `clusterctl node`: the storage nodes.
 
-pub(crate) mod limit;
+mod limit;
 
+use clap::Subcommand;
 use monitor::summary::served_disks;
 use proto::{DiskId, NodeId, wire};
 use serde_json::{Value, json};
@@ -9,13 +10,59 @@ use serde_json::{Value, json};
 use crate::shared::output::{health, table, view, volumes};
 use crate::shared::question::ask;
 use crate::shared::session::Session;
+use crate::task;
+use crate::task::moved::MoveOptions;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// List the nodes.
+    Ls,
+    /// Move all slots off the node's disks, and wait. The node still serves reads and writes meanwhile.
+    Drain {
+        /// Id of the node.
+        node: u32,
+        #[command(flatten)]
+        options: MoveOptions,
+    },
+    /// Confirm the site and rack of a node that waits for this, so that its disks take slots.
+    Confirm {
+        /// Id of the node.
+        node: u32,
+    },
+    /// Return the disks of a drained node to service.
+    Undrain {
+        /// Id of the node.
+        node: u32,
+    },
+    /// Show or set the rates at which each node repairs and moves shards. A change takes effect within seconds.
+    Limit(limit::Arguments),
+    /// Remove a drained and stopped node permanently.
+    Rm {
+        /// Id of the node.
+        node: u32,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Ls => list(session).await,
+        Command::Drain { node, options } => task::drain_node(session, NodeId(node), &options).await,
+        Command::Confirm { node } => confirm_node(session, NodeId(node)).await,
+        Command::Undrain { node } => undrain_node(session, NodeId(node)).await,
+        Command::Limit(arguments) => limit::run(session, arguments).await,
+        Command::Rm { node, yes } => remove_node(session, NodeId(node), yes).await,
+    }
+}
 
 /// Prints the nodes.
 ///
 /// # Errors
 ///
 /// When no metadata server answers.
-pub(crate) async fn list(session: &Session) -> anyhow::Result<()> {
+async fn list(session: &Session) -> anyhow::Result<()> {
     let status = session.admin().await?.status().await?;
     let heard =
         |ms: Option<u64>| ms.map_or_else(|| "never".to_owned(), |ms| format!("{:.1} s ago", seconds(ms)));
@@ -72,7 +119,7 @@ fn seconds(millis: u64) -> f64 {
 /// # Errors
 ///
 /// What the cluster refused.
-pub(crate) async fn undrain_node(session: &Session, node: NodeId) -> anyhow::Result<()> {
+async fn undrain_node(session: &Session, node: NodeId) -> anyhow::Result<()> {
     session.admin().await?.undrain_node(node).await?;
     session.format.print(&json!({ "node": node.0, "in_service": true }), || {
         format!(
@@ -87,7 +134,7 @@ pub(crate) async fn undrain_node(session: &Session, node: NodeId) -> anyhow::Res
 /// # Errors
 ///
 /// When the node is not known, or the cluster refuses.
-pub(crate) async fn confirm_node(session: &Session, id: NodeId) -> anyhow::Result<()> {
+async fn confirm_node(session: &Session, id: NodeId) -> anyhow::Result<()> {
     let admin = session.admin().await?;
     let map = admin.map().await?;
     let Some(wire::Node { site, rack, .. }) = map.nodes.iter().find(|node| node.id == id.0) else {
@@ -113,7 +160,7 @@ pub(crate) async fn confirm_node(session: &Session, id: NodeId) -> anyhow::Resul
 /// # Errors
 ///
 /// When the cluster refuses, because the node still has slots or still answers.
-pub(crate) async fn remove_node(session: &Session, node: NodeId, yes: bool) -> anyhow::Result<()> {
+async fn remove_node(session: &Session, node: NodeId, yes: bool) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
     let question = format!("retire all disks of node {node} permanently?");
     ask(session, yes, &question, &format!("to retire them: clusterctl node rm {node} --yes"))?;

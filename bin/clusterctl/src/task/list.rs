@@ -17,7 +17,7 @@ use crate::shared::session::Session;
 /// # Errors
 ///
 /// When no metadata server answers.
-pub(crate) async fn list(session: &Session) -> anyhow::Result<()> {
+pub(super) async fn list(session: &Session) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
     let tasks = cluster.admin().tasks().await?;
     let json = tasks.tasks.iter().map(|task| to_json(task, pace(&tasks, task.id))).collect::<Value>();
@@ -64,7 +64,7 @@ fn list_text(tasks: &wire::ListTasksReply, site: Option<Vec<String>>) -> String 
 /// # Errors
 ///
 /// When there is no such task, or no metadata server answers.
-pub(crate) async fn show(session: &Session, id: u32) -> anyhow::Result<()> {
+pub(super) async fn show(session: &Session, id: u32) -> anyhow::Result<()> {
     let tasks = session.admin().await?.tasks().await?;
     let found = tasks.tasks.iter().find(|task| task.id == id);
     let task = found.with_context(|| format!("there is no task {id}: see `clusterctl task ls`"))?;
@@ -82,7 +82,7 @@ pub(crate) fn scrubs(tasks: &wire::ListTasksReply) -> Vec<&wire::Task> {
 /// # Errors
 ///
 /// What the cluster refused.
-pub(crate) async fn set(session: &Session, id: u32, state: TaskState) -> anyhow::Result<()> {
+pub(super) async fn set(session: &Session, id: u32, state: TaskState) -> anyhow::Result<()> {
     change(session, wire::SetTask { id, state: state.into(), ..Default::default() }).await
 }
 
@@ -91,7 +91,7 @@ pub(crate) async fn set(session: &Session, id: u32, state: TaskState) -> anyhow:
 /// # Errors
 ///
 /// What the cluster refused.
-pub(crate) async fn set_limit(session: &Session, id: u32, limit: Rate) -> anyhow::Result<()> {
+pub(super) async fn set_limit(session: &Session, id: u32, limit: Rate) -> anyhow::Result<()> {
     change(session, wire::SetTask { id, limit_bytes_per_s: Some(limit.0), ..Default::default() }).await
 }
 

@@ -1,4 +1,4 @@
-//! Tasks of the cluster: drains, replacements, rebalances, scrubs, recodings.
+//! `clusterctl task`, and the steps that all commands with a task share: drains, replacements, rebalances, scrubs, recodings.
 //!
 //! A command shows its plan, asks, begins the task, and watches it. The cluster does the work and stores the progress. If the
 //! command is killed, the operator runs it again: it finds its task and continues to watch it.
@@ -15,12 +15,57 @@ use proto::wire;
 use serde_json::{Value, json};
 
 pub(crate) use begin::{delete, drain_disk, drain_node, fail_disk, rebalance, scrub};
-pub(crate) use list::{list, print, scrubs, set, set_limit, show};
+pub(crate) use list::{print, scrubs};
 pub(crate) use watch::watch;
 
 use crate::shared::arguments::Rate;
+use crate::shared::session::Session;
 use job::Job;
-use wire::TaskKind;
+use wire::{TaskKind, TaskState};
+
+#[derive(Clone, Copy, Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// List the tasks.
+    Ls,
+    /// Show all details of a task.
+    Show {
+        /// Id of the task.
+        id: u32,
+    },
+    /// Pause: no further moves or reads begin.
+    Pause {
+        /// Id of the task.
+        id: u32,
+    },
+    /// Resume after a pause.
+    Resume {
+        /// Id of the task.
+        id: u32,
+    },
+    /// Cancel. Slots that have moved stay on their new disks, recoded data keeps its new code, and drained disks return to service.
+    Cancel {
+        /// Id of the task.
+        id: u32,
+    },
+    /// Limit the rate at which all nodes together copy or read for the task.
+    Limit {
+        /// Id of the task.
+        id: u32,
+        /// For example 200MB/s. 0 means the cluster's default.
+        rate: Rate,
+    },
+}
+
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Ls => list::list(session).await,
+        Command::Show { id } => list::show(session, id).await,
+        Command::Pause { id } => list::set(session, id, TaskState::Paused).await,
+        Command::Resume { id } => list::set(session, id, TaskState::Running).await,
+        Command::Cancel { id } => list::set(session, id, TaskState::Cancelled).await,
+        Command::Limit { id, rate } => list::set_limit(session, id, rate).await,
+    }
+}
 
 /// Options of commands that begin a task.
 #[derive(Clone, Debug, clap::Args)]

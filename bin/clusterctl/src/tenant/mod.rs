@@ -1,19 +1,21 @@
 //! `clusterctl tenant`: tenants, their limits, and the commands that stop an attack, examine it and undo it.
 
-pub(crate) mod alarm;
-pub(crate) mod busy;
+mod alarm;
+mod busy;
 pub(crate) mod erase;
-pub(crate) mod freeze;
-pub(crate) mod incident;
-pub(crate) mod limit;
-pub(crate) mod purge;
+mod freeze;
+mod incident;
+mod limit;
+mod purge;
 pub(crate) mod restore;
 
+use clap::Subcommand;
 use proto::wire::change_request::Change;
 use proto::{TenantName, wire};
 use serde_json::{Value, json};
 
 use crate::shared::approval::remove_empty;
+use crate::shared::loss_limits;
 use crate::shared::output::{exact_time, note, size, table, time};
 use crate::shared::quota::{Limits, tell_quota};
 use crate::shared::session::Session;
@@ -21,12 +23,91 @@ use crate::shared::tenants::selected_tenants;
 use crate::task::{self, Deletion};
 use crate::usage::Deleted;
 
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create a tenant.
+    Create {
+        /// Name of the tenant.
+        #[arg(value_name = "TENANT")]
+        name: TenantName,
+    },
+    /// Set the quota.
+    Quota {
+        /// Name of the tenant.
+        #[arg(value_name = "TENANT")]
+        name: TenantName,
+        #[command(flatten)]
+        limits: Limits,
+    },
+    /// Show or set the rates that each S3 gateway serves for it, and the deleted data beyond which it is frozen.
+    Limit {
+        /// Name of the tenant.
+        #[arg(value_name = "TENANT")]
+        name: TenantName,
+        #[command(flatten)]
+        limits: limit::RateLimits,
+        #[command(flatten)]
+        losses: loss_limits::LossLimits,
+    },
+    /// Show or set the share of its data that it may lose in 24 hours before the alarm MASS_DELETION is raised.
+    Alarm {
+        /// Name of the tenant.
+        #[arg(value_name = "TENANT")]
+        name: TenantName,
+        /// A percentage, which may be above 100, or off.
+        #[arg(value_parser = alarm::parse_percent)]
+        percent: Option<u32>,
+    },
+    /// Remove a tenant without buckets, or a tenant with all its buckets.
+    Rm {
+        /// Name of the tenant.
+        #[arg(value_name = "TENANT")]
+        name: TenantName,
+        #[command(flatten)]
+        deletion: Deletion,
+    },
+    /// Erase a tenant's encryption keys, so that its encrypted objects become unreadable. It takes two operators.
+    Erase(erase::Arguments),
+    /// List the tenants.
+    Ls,
+    /// Show the requests, bytes and waiting time of the busiest tenants in the last minute.
+    Busy(busy::Arguments),
+    /// Stop an attack: refuse the writes and deletes of a tenant, and stop its expiry and purge. Reads go on.
+    Freeze(freeze::Tenants),
+    /// End the freeze and the alarm of a tenant. The grace period of its deleted versions begins anew.
+    Thaw(freeze::Tenants),
+    /// Report the changes of a tenant's objects, settings, locks and keys since a time, and who made them.
+    Incident(incident::Arguments),
+    /// Put a tenant's objects, versions, tags and settings back as they were at a time. Shows the plan, asks, and waits.
+    Restore(restore::Arguments),
+    /// Destroy a tenant's deleted versions before their grace period is over. Shows the plan, and asks.
+    Purge(purge::Arguments),
+}
+
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Create { name } => create_tenant(session, &name).await,
+        Command::Quota { name, limits } => limit_tenant(session, &name, limits).await,
+        Command::Limit { name, limits, losses } => limit::run(session, &name, limits, losses).await,
+        Command::Alarm { name, percent } => alarm::run(session, &name, percent).await,
+        Command::Rm { name, deletion } => remove_tenant(session, &name, &deletion).await,
+        Command::Erase(arguments) => erase::run(session, &arguments).await,
+        Command::Ls => list_tenants(session).await,
+        Command::Busy(arguments) => busy::run(session, &arguments).await,
+        Command::Freeze(tenants) => freeze::freeze(session, &tenants).await,
+        Command::Thaw(tenants) => freeze::thaw(session, &tenants).await,
+        Command::Incident(arguments) => incident::run(session, &arguments).await,
+        Command::Restore(arguments) => restore::run(session, &arguments).await,
+        Command::Purge(arguments) => purge::run(session, &arguments).await,
+    }
+}
+
 /// Creates a tenant. An existing tenant is not changed.
 ///
 /// # Errors
 ///
 /// When no metadata server answers.
-pub(crate) async fn create_tenant(session: &Session, name: &TenantName) -> anyhow::Result<()> {
+async fn create_tenant(session: &Session, name: &TenantName) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
     let tenant = cluster.admin().create_tenant(name).await?;
     // Below level 3, the cluster has no rows of keys.
@@ -52,7 +133,7 @@ pub(crate) async fn create_tenant(session: &Session, name: &TenantName) -> anyho
 /// # Errors
 ///
 /// When no metadata server answers.
-pub(crate) async fn list_tenants(session: &Session) -> anyhow::Result<()> {
+async fn list_tenants(session: &Session) -> anyhow::Result<()> {
     let tenants = selected_tenants(session, &session.admin().await?).await?;
     session.format.print(&tenants.iter().map(tenant_json).collect::<Value>(), || {
         let row = |t: &wire::Tenant| {
@@ -88,11 +169,7 @@ fn tenant_json(t: &wire::Tenant) -> Value {
 /// # Errors
 ///
 /// When there is no such tenant, when it has buckets and `--with-objects` is not given, or when no metadata server answers.
-pub(crate) async fn remove_tenant(
-    session: &Session,
-    name: &TenantName,
-    deletion: &Deletion,
-) -> anyhow::Result<()> {
+async fn remove_tenant(session: &Session, name: &TenantName, deletion: &Deletion) -> anyhow::Result<()> {
     note(&format!(
         "from level 3 on, the certificates of tenant/{name} and writer/{name} are revoked with the tenant; at level 2, revoke them with `clusterctl cert revoke`"
     ));
@@ -116,7 +193,7 @@ pub(crate) async fn remove_tenant(
 /// # Errors
 ///
 /// When the tenant does not exist.
-pub(crate) async fn limit_tenant(session: &Session, name: &TenantName, limits: Limits) -> anyhow::Result<()> {
+async fn limit_tenant(session: &Session, name: &TenantName, limits: Limits) -> anyhow::Result<()> {
     let admin = session.admin().await?;
     admin.set_tenant_quota(name, limits.into()).await?;
     let tenant = admin.tenants().await?.into_iter().find(|tenant| tenant.name == name.as_str());
