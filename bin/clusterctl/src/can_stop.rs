@@ -8,6 +8,7 @@ use proto::{ErrorCode, wire};
 use serde_json::json;
 
 use crate::shared::exit::EXIT_CANNOT_STOP;
+use crate::shared::output;
 use crate::shared::session::Session;
 
 /// The daemons that an operator wants to stop.
@@ -53,7 +54,7 @@ pub(crate) fn print(session: &Session, daemons: &Daemons, answer: &wire::CanStop
     });
     session.format.print(&json, || text(&name(daemons), answer));
     if let Some(warning) = not_counted(&answer.members_without_rack) {
-        crate::shared::output::note(&warning);
+        output::note(&warning);
     }
 }
 

@@ -7,12 +7,12 @@ use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, Failure, Timestamp, wire};
 use serde_json::{Value, json};
 
-use crate::shared::approval;
 use crate::shared::arguments::parse_time;
 use crate::shared::object_path::Path;
 use crate::shared::output::{size, table};
 use crate::shared::question::{ask, confirm_period, warn};
 use crate::shared::session::Session;
+use crate::shared::{approval, output};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -192,9 +192,7 @@ async fn set_bucket(session: &Session, settings: &BucketSettings) -> anyhow::Res
         bucket
             .set(wire::SetBucket { versioning: Some(wire::Versioning::Enabled.into()), ..Default::default() })
             .await?;
-        crate::shared::output::note(
-            "the bucket keeps older versions from now on, until an expiry rule deletes them",
-        );
+        output::note("the bucket keeps older versions from now on, until an expiry rule deletes them");
     }
     approval::request(session, Change::SetBucketLock(set), settings.yes).await?;
     show_bucket(session, &settings.name).await

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::shared::output::{Format, line, size, table};
 use crate::shared::session::Session;
+use crate::shared::tenants;
 
 /// The used part of a quota, in percent, from which on a warning is printed.
 const NEARLY_FULL: u64 = 90;
@@ -255,7 +256,7 @@ pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Re
         let tenants = match &arguments.name {
             Some(name) => vec![name.clone()],
             None => {
-                let tenants = crate::shared::tenants::selected_tenants(session, &cluster.admin()).await?;
+                let tenants = tenants::selected_tenants(session, &cluster.admin()).await?;
                 tenants.into_iter().map(|tenant| tenant.name.parse()).collect::<Result<_, _>>()?
             }
         };
@@ -265,10 +266,7 @@ pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Re
         }
     } else {
         all.extend(
-            crate::shared::tenants::selected_tenants(session, &cluster.admin())
-                .await?
-                .into_iter()
-                .map(Usage::of_tenant),
+            tenants::selected_tenants(session, &cluster.admin()).await?.into_iter().map(Usage::of_tenant),
         );
     }
     if arguments.csv {

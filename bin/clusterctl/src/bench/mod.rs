@@ -33,6 +33,7 @@ use report::Report;
 use target::Target;
 use usage::Usage;
 
+use crate::shared::new_file;
 use crate::shared::output::{Format, complain, note};
 use crate::shared::progress::{counter, spinner};
 use crate::shared::session::Session;
@@ -118,11 +119,7 @@ async fn measure(
 fn tell(session: &Session, arguments: &Arguments, report: &Report<'_>) -> anyhow::Result<ExitCode> {
     session.format.print(&report.to_json(), || report.to_text());
     if let Some(path) = &arguments.plot {
-        crate::shared::new_file::replace(
-            path,
-            plot::draw(&report.title(), &report.points()).as_bytes(),
-            0o666,
-        )?;
+        new_file::replace(path, plot::draw(&report.title(), &report.points()).as_bytes(), 0o666)?;
     }
     let Some(error) = report.error() else { return Ok(ExitCode::SUCCESS) };
     if session.format == Format::Text {

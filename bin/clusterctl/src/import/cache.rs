@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use import::Checkpoints;
 use proto::text::hex;
 
+use crate::shared::new_file;
+
 pub(super) struct Cache;
 
 impl Checkpoints for Cache {
@@ -31,5 +33,5 @@ fn file(id: &[u8]) -> Option<PathBuf> {
 fn write(id: &[u8], checkpoint: &[u8]) -> Option<()> {
     let file = file(id)?;
     std::fs::create_dir_all(file.parent()?).ok()?;
-    crate::shared::new_file::replace(&file, checkpoint, 0o600).ok()
+    new_file::replace(&file, checkpoint, 0o600).ok()
 }

@@ -17,6 +17,7 @@ use proto::printable;
 use serde_json::json;
 
 use crate::shared::object_path::Path;
+use crate::shared::output;
 use crate::shared::session::Session;
 
 /// The commands for objects.
@@ -76,12 +77,12 @@ async fn stat(session: &Session, object: &Path) -> anyhow::Result<()> {
     session.format.print(&value, || {
         let place = match (stat.is_inline, stat.extents.len()) {
             (true, _) => "in the metadata record, on every metadata server".to_owned(),
-            (false, extents) => crate::shared::output::count(extents as u64, "extent"),
+            (false, extents) => output::count(extents as u64, "extent"),
         };
         let mut lines = vec![
             format!("key        {}", printable(info.key.as_str())),
             format!("version    {}", info.version),
-            format!("size       {} ({})", info.size, crate::shared::output::size(info.size)),
+            format!("size       {} ({})", info.size, output::size(info.size)),
             format!("crc32c     {:08x}", info.crc32c),
             format!("modified   {}", info.modified),
             format!("stored     {place}"),

@@ -22,6 +22,7 @@ use crate::shared::object_path::Path;
 use crate::shared::output::{Format, count, note, size};
 use crate::shared::progress::bar;
 use crate::shared::session::Session;
+use crate::shared::signals;
 
 /// The most omitted entries that the text output names. JSON has all of them.
 const LEFT_OUT_NAMED: usize = 20;
@@ -131,7 +132,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
 
 /// Waits for a signal, unless the parent process has had it ignored.
 async fn stop_signal(number: i32) -> i32 {
-    if !crate::shared::signals::is_ignored(number)
+    if !signals::is_ignored(number)
         && let Ok(mut signal) = signal(SignalKind::from_raw(number))
         && signal.recv().await.is_some()
     {

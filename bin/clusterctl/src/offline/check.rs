@@ -10,6 +10,7 @@ use store::{HEADER_BYTES, ShardStat, StoreError};
 
 use super::PRIORITY;
 use super::disks::{OfflineDisk, Unusable, complain, open_all};
+use crate::shared::output;
 use crate::shared::output::{count, size, table};
 use crate::shared::progress::{bar, counter};
 use crate::shared::session::Session;
@@ -62,7 +63,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     session.format.print(&to_json(&checked, &unusable, is_whole), || {
         checked.iter().map(Checked::to_text).collect::<Vec<_>>().join("\n")
     });
-    if session.format == crate::shared::output::Format::Text {
+    if session.format == output::Format::Text {
         complain(&unusable);
     }
     Ok(is_whole)

@@ -14,11 +14,11 @@ use super::rotate;
 use crate::shared::exit::EXIT_NOT_WHOLE;
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::{count, labelled, note, table, time};
-use crate::shared::progress;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
 use crate::shared::tenant_keys::names;
 use crate::shared::verbs::refuse_verb;
+use crate::shared::{progress, secret};
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true)]
@@ -67,14 +67,14 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
     match (arguments.file, arguments.command) {
         (Some(file), None) => {
             refuse_verb(&file)?;
-            crate::shared::secret::create(&file)?;
+            secret::create(&file)?;
             note(
                 "this file has the format of 0.2; for tenant keys, rotate it, or use `clusterctl s3 sealing-key create FILE`",
             );
             report_new(session, &file);
         }
         (None, Some(Command::Create { file })) => {
-            crate::shared::secret::write(&file, &SealingKeyRing::generate(&OsRng::new()).text())?;
+            secret::write(&file, &SealingKeyRing::generate(&OsRng::new()).text())?;
             report_new(session, &file);
         }
         (None, Some(Command::Status)) => return status(session).await,

@@ -13,6 +13,7 @@ use serde_json::json;
 use super::copies::{self, Copies};
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::count;
+use crate::shared::secret;
 use crate::shared::session::Session;
 use crate::shared::tenant_keys::{import, rewrapped};
 
@@ -46,7 +47,7 @@ async fn export(session: &Session, file: &Path) -> anyhow::Result<()> {
     let mut rows = session.admin().await?.list_tenant_keys().await?.tenants;
     rows.retain(|row| !row.keys.is_empty() && session.tenant.iter().all(|only| only.as_str() == row.tenant));
     ensure!(!rows.is_empty(), "there is no tenant key to export: see `clusterctl s3 encryption status`");
-    crate::shared::secret::write(file, &copies::text(&rows))?;
+    secret::write(file, &copies::text(&rows))?;
     session.format.print(&json!({ "file": file, "tenants": rows.len() }), || {
         format!(
             "{} has the keys of {}: export them again after each rotation and each new tenant",

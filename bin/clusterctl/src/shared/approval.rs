@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use super::output::note;
 use super::question::{ask, is_script};
 use super::session::Session;
+use super::tenant_keys;
 
 /// Ends a command whose change waits for a second operator. The command has printed its result.
 #[derive(Debug)]
@@ -77,7 +78,7 @@ impl Request {
         if let Change::EraseTenant(erase) = &request.change
             && request.signed.is_done()
         {
-            request.erasure = crate::shared::tenant_keys::next_erase_command(session, erase).await?;
+            request.erasure = tenant_keys::next_erase_command(session, erase).await?;
         }
         Ok(request)
     }

@@ -18,10 +18,10 @@ use crate::s3::rotate::{self, Pace};
 use crate::shared::approval::Request;
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::{labelled, note, quantity_text, time};
-use crate::shared::progress;
 use crate::shared::question::confirm_plan;
 use crate::shared::session::Session;
 use crate::shared::tenant_keys::{erase_command, is_of_former, names};
+use crate::shared::{approval, progress, tenant_keys};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -314,13 +314,8 @@ async fn undo(session: &Session, cluster: &Cluster<Host>, arguments: &Arguments)
         let copy = arguments.copies.read(session, Some(name)).await?.pop().unwrap_or_default();
         for key in &erased {
             let rewrap = async {
-                crate::shared::tenant_keys::rewrapped(
-                    cluster,
-                    &ring,
-                    name,
-                    copy.key(key.id).context("the copy lacks it")?,
-                )
-                .await
+                tenant_keys::rewrapped(cluster, &ring, name, copy.key(key.id).context("the copy lacks it")?)
+                    .await
             };
             match rewrap.await {
                 Ok(key) => keys.push(key),
@@ -337,5 +332,5 @@ async fn undo(session: &Session, cluster: &Cluster<Host>, arguments: &Arguments)
         );
     }
     let change = Change::UndoErasure(wire::UndoErasure { tenant: name.to_string(), keys });
-    crate::shared::approval::request(session, change, arguments.pace.yes).await.map(drop)
+    approval::request(session, change, arguments.pace.yes).await.map(drop)
 }

@@ -12,6 +12,7 @@ use super::incident::{LOOK_BACK_MS, earlier_changes};
 use crate::shared::approval::{self, Request};
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::{Difference, differences, rule_text};
+use crate::shared::exposure;
 use crate::shared::output::{SEE_RECOVERY, count, exact_time, labelled};
 use crate::shared::progress::spinner;
 use crate::shared::question::confirm_plan;
@@ -291,7 +292,7 @@ async fn publications(
         let target = if restore.into.is_empty() { &restore.bucket } else { &restore.into };
         if (target.is_empty() || *target == now.name) && (changes_objects || change.is_some()) {
             let after = change.map_or_else(|| now.clone(), |change| change.outcome(restore, &now));
-            lines.extend(crate::shared::exposure::warning(&now.name, &after));
+            lines.extend(exposure::warning(&now.name, &after));
         }
     }
     Ok(lines)

@@ -8,6 +8,7 @@ use proto::time::Period;
 use proto::{ErrorCode, wire};
 
 use crate::shared::bucket_settings::rule_text;
+use crate::shared::exposure;
 use crate::shared::output::{count, exact_time, size};
 
 /// Further expiry rules of one bucket are only counted.
@@ -66,10 +67,7 @@ async fn resuming_settings(
     let mut lines = Vec::new();
     for (name, point) in vault.points.iter().filter(|(name, point)| name.is_bucket() && !point.is_empty()) {
         let bucket = bucket_settings(cluster, name, point.number).await?;
-        lines.extend(
-            crate::shared::exposure::warning(&name.to_string(), &bucket)
-                .map(|text| format!("warning: {text}")),
-        );
+        lines.extend(exposure::warning(&name.to_string(), &bucket).map(|text| format!("warning: {text}")));
         let mut rules = bucket.deleting_rules();
         lines.extend(
             rules

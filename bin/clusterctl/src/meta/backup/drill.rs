@@ -18,8 +18,8 @@ use super::place::Chain;
 use super::{KeyFile, note_backup};
 use crate::shared::key_file::OptionalRing;
 use crate::shared::output::{count, size, time};
-use crate::shared::progress;
 use crate::shared::session::Session;
+use crate::shared::{progress, signals};
 
 /// Findings that the text names.
 const FINDINGS_SHOWN_MAX: usize = 20;
@@ -140,7 +140,7 @@ pub(super) async fn keys_so_far(
     };
     // The handler of the signal stays for the life of the process, and the caller may work for hours.
     drop(scratch);
-    crate::shared::signals::end_on_signals();
+    signals::end_on_signals();
     keys
 }
 

@@ -19,6 +19,7 @@ use serde_json::json;
 
 use crate::shared::output::{count, note, size, time};
 use crate::shared::question::confirm_period;
+use crate::shared::secret;
 use crate::shared::session::Session;
 use crate::shared::verbs::refuse_verb;
 pub(crate) use drill::tenant_keys;
@@ -109,7 +110,7 @@ impl KeyFile {
 }
 
 fn make_key(session: &Session, file: &Path) -> anyhow::Result<()> {
-    crate::shared::secret::create(file)?;
+    secret::create(file)?;
     session.format.print(&json!({ "file": file }), || {
         format!(
             "created {}: keep a copy outside the cluster, since no backup can be restored without it",

@@ -25,9 +25,9 @@ use super::removals::Removals;
 use super::{KeyFile, discarded};
 use crate::meta::parse_member;
 use crate::shared::output::{Format, count, line, size, time};
-use crate::shared::progress;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
+use crate::shared::{exposure, progress};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct FromBackup {
@@ -184,7 +184,7 @@ impl Server {
                 line(&text);
             }
             for (tenant, bucket) in &public {
-                let warning = crate::shared::exposure::warning(&format!("{tenant}/{}", bucket.name), bucket);
+                let warning = exposure::warning(&format!("{tenant}/{}", bucket.name), bucket);
                 if let Some(text) = warning {
                     line(&format!("warning  {text}"));
                 }
@@ -207,7 +207,7 @@ impl Server {
             "done": !self.dry_run, "last_entry": last_entry,
             "discarded": discarded.as_ref().map(discarded::json), "removals": removals.json(),
             "public_buckets": Vec::from_iter(public.iter().map(|(tenant, bucket)| {
-                json!({ "tenant": tenant, "bucket": bucket.name, "public": crate::shared::exposure::to_json(bucket) })
+                json!({ "tenant": tenant, "bucket": bucket.name, "public": exposure::to_json(bucket) })
             })),
         });
         session.format.print(&json, || match self.dry_run {
