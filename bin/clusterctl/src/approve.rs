@@ -69,7 +69,7 @@ fn list(session: &Session, waiting: &[Request]) {
     let row = |Request { signed, change, expires, .. }: &Request| {
         vec![signed.number.to_string(), signed.signers().join(", "), expires.to_string(), change.to_string()]
     };
-    session.format.print(&waiting.iter().map(Request::to_json).collect(), || match waiting {
+    session.format.print(&waiting.iter().map(Request::to_json).collect::<Vec<_>>(), || match waiting {
         [] => "no request is pending".to_owned(),
         _ => table(&["request", "signed by", "expires", "change"], &[0], waiting.iter().map(row).collect()),
     });

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::shared::arguments;
-use crate::shared::output::{Format, line, note, table};
+use crate::shared::output::{Format, line, note, sorted_json, table};
 use crate::shared::progress::spinner;
 use crate::shared::session::Session;
 
@@ -265,7 +265,7 @@ async fn list(session: &Session, mut selection: Selection) -> anyhow::Result<()>
     let row = |line: Line| {
         vec![line.number.to_string(), line.time, line.actor, line.act, line.refusal, line.detail]
     };
-    session.format.print(&json!(lines), || {
+    session.format.print(&sorted_json(&lines), || {
         table(
             &["record", "time", "by", "act", "refused", "detail"],
             &[0],

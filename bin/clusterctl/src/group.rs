@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use proto::wire;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::shared::output::table;
 use crate::shared::session::Session;
@@ -47,7 +47,7 @@ async fn list(session: &Session, only_problems: bool) -> anyhow::Result<()> {
             "below_policy": group.below_policy, "slots": group.slots.iter().map(slot).collect::<Vec<_>>(),
         })
     };
-    session.format.print(&groups.iter().map(to_json).collect::<Value>(), || {
+    session.format.print(&groups.iter().map(to_json).collect::<Vec<_>>(), || {
         let slot = |slot: &wire::Slot| {
             if slot.state == rebuilding && slot.source_disk != 0 {
                 format!("{}<-{}", slot.disk, slot.source_disk)

@@ -284,7 +284,7 @@ fn print_versions(session: &Session, versions: &[S3Object]) {
         )
     };
     let (values, rows): (Vec<_>, Vec<_>) = versions.iter().map(describe).unzip();
-    session.format.print(&values.into(), || {
+    session.format.print(&values, || {
         table(&["version id", "version", "time", "size", "retention", "legal hold"], &[1, 3], rows)
     });
 }

@@ -8,7 +8,7 @@ use monitor::text::duration;
 use proto::time::Period;
 use proto::wire;
 use proto::wire::can_stop::Daemons;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::can_stop;
 use crate::shared::exit::EXIT_CANNOT_STOP;
@@ -150,7 +150,7 @@ fn list(session: &Session, status: &wire::GetStatusReply) {
             row.reason.escape_debug().to_string(),
         ]);
     }
-    session.format.print(&Value::Array(json), || {
+    session.format.print(&json, || {
         if rows.is_empty() {
             return "no node is in maintenance".to_owned();
         }

@@ -219,7 +219,7 @@ async fn create_profile(session: &Session, new: &NewProfile) -> anyhow::Result<(
 /// When no metadata server answers.
 async fn list_profiles(session: &Session) -> anyhow::Result<()> {
     let map = session.admin().await?.map().await?;
-    session.format.print(&map.profiles.iter().map(profile_json).collect::<Value>(), || {
+    session.format.print(&map.profiles.iter().map(profile_json).collect::<Vec<_>>(), || {
         let groups = |id: u32| map.groups.iter().filter(|group| group.profile == id).count();
         let row = |p: &wire::Profile| {
             vec![

@@ -276,7 +276,7 @@ pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Re
         all.iter().all(|usage| line(&usage.csv()));
         return Ok(());
     }
-    session.format.print(&all.iter().map(Usage::json).collect::<Value>(), || {
+    session.format.print(&all.iter().map(Usage::json).collect::<Vec<_>>(), || {
         if arguments.metadata { metadata_text(&all) } else { to_text(&all, of_buckets) }
     });
     Ok(())

@@ -105,7 +105,7 @@ async fn set_bucket_profile(
 /// When the tenant does not exist.
 async fn list_buckets(session: &Session) -> anyhow::Result<()> {
     let buckets = session.tenant().await?.buckets().await?;
-    session.format.print(&buckets.iter().map(bucket_json).collect::<Value>(), || {
+    session.format.print(&buckets.iter().map(bucket_json).collect::<Vec<_>>(), || {
         let has_public = buckets.iter().any(wire::Bucket::is_public);
         let row = |b: &wire::Bucket| {
             let cells =

@@ -89,7 +89,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
 async fn disks(session: &Session) -> anyhow::Result<()> {
     let status = session.admin().await?.status().await?;
     let disks = || status.disks.iter().filter_map(|of_disk| Some((of_disk.disk.as_ref()?, of_disk)));
-    session.format.print(&disks().map(|(disk, of_disk)| disk_json(&status, disk, of_disk)).collect::<Value>(), || {
+    session.format.print(&disks().map(|(disk, of_disk)| disk_json(&status, disk, of_disk)).collect::<Vec<_>>(), || {
         let row = |(disk, of_disk): (&wire::Disk, &wire::DiskStatus)| {
             let report = of_disk.report.clone().unwrap_or_default();
             let health = health_of(&status, disk);

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use proto::wire::change_request::Change;
 use proto::{MetaId, check_address, wire};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::shared::approval;
 use crate::shared::output::{table, view};
@@ -104,7 +104,7 @@ async fn list_members(session: &Session) -> anyhow::Result<()> {
             "rack": Some(&status.rack).filter(|rack| !rack.is_empty()),
         })
     };
-    session.format.print(&members.iter().map(to_json).collect::<Value>(), || {
+    session.format.print(&members.iter().map(to_json).collect::<Vec<_>>(), || {
         let row = |(member, status): &(wire::Member, &wire::MemberStatus)| {
             let role = match (status.is_leader, member.voter) {
                 (true, _) => "leader",

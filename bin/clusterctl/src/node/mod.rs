@@ -5,7 +5,7 @@ mod limit;
 use clap::Subcommand;
 use monitor::summary::served_disks;
 use proto::{DiskId, NodeId, wire};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::shared::output::{health, table, view, volumes};
 use crate::shared::question::ask;
@@ -83,7 +83,7 @@ async fn list(session: &Session) -> anyhow::Result<()> {
             "other_daemon": status.rival.as_ref().map(|rival| rival.address.clone()),
         })
     };
-    session.format.print(&nodes.iter().map(to_json).collect::<Value>(), || {
+    session.format.print(&nodes.iter().map(to_json).collect::<Vec<_>>(), || {
         let row = |(node, status): &(wire::Node, &wire::NodeStatus)| {
             vec![
                 node.id.to_string(),

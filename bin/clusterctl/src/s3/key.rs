@@ -226,7 +226,7 @@ fn lines(config: &S3, id: &str, secret: &str, new: &NewKey) -> String {
 
 async fn list(session: &Session) -> anyhow::Result<()> {
     let keys = session.admin().await?.access_keys(session.tenant.as_ref()).await?;
-    session.format.print(&keys.iter().map(key_json).collect::<Value>(), || key_table(&keys));
+    session.format.print(&keys.iter().map(key_json).collect::<Vec<_>>(), || key_table(&keys));
     Ok(())
 }
 

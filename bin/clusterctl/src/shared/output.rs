@@ -8,6 +8,7 @@ use comfy_table::{CellAlignment, Table};
 pub(crate) use monitor::text::{count, duration, health, size};
 use proto::text::with_causes;
 use proto::{Timestamp, printable, wire};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 /// Ends a message about data that a command cannot reach.
@@ -23,13 +24,22 @@ pub(crate) enum Format {
 }
 
 impl Format {
-    /// Prints `value` as JSON, or the text that `text` returns.
-    pub(crate) fn print(self, value: &Value, text: impl FnOnce() -> String) {
+    /// Prints `reply` as JSON, or the text that `text` returns.
+    pub(crate) fn print(self, reply: &impl Serialize, text: impl FnOnce() -> String) {
         match self {
-            Self::Json => line(&format!("{value:#}")),
+            Self::Json => line(&format!("{:#}", sorted_json(reply))),
             Self::Text => line(&text()),
         };
     }
+}
+
+/// Returns a reply with the keys of each object in alphabetical order, as all releases print them. So the order of the fields
+/// of a type does not matter. A reply that JSON cannot express, such as a path that is not UTF-8, ends the process.
+pub(crate) fn sorted_json(reply: &impl Serialize) -> Value {
+    serde_json::to_value(reply).unwrap_or_else(|error| {
+        note(&format!("clusterctl: cannot print the result as JSON: {error}"));
+        std::process::exit(1)
+    })
 }
 
 /// Prints a line. Returns false if the reader has closed the pipe.
@@ -219,5 +229,17 @@ mod tests {
         for ms in [1_798_242_000_000, 1_798_241_999_999, 1_798_242_000_007] {
             assert_eq!(parse_time(&exact_time(ms)), Ok(Timestamp::from_millis(ms)));
         }
+    }
+
+    /// The keys are sorted at every depth, whatever the order of the fields. A missing value is `null`.
+    #[test]
+    fn keys_are_sorted() {
+        #[derive(Serialize)]
+        struct Reply {
+            name: &'static str,
+            inner: Option<Box<Reply>>,
+        }
+        let reply = Reply { name: "a", inner: Some(Box::new(Reply { name: "b", inner: None })) };
+        assert_eq!(sorted_json(&reply).to_string(), r#"{"inner":{"inner":null,"name":"b"},"name":"a"}"#);
     }
 }

@@ -135,7 +135,7 @@ async fn create_tenant(session: &Session, name: &TenantName) -> anyhow::Result<(
 /// When no metadata server answers.
 async fn list_tenants(session: &Session) -> anyhow::Result<()> {
     let tenants = selected_tenants(session, &session.admin().await?).await?;
-    session.format.print(&tenants.iter().map(tenant_json).collect::<Value>(), || {
+    session.format.print(&tenants.iter().map(tenant_json).collect::<Vec<_>>(), || {
         let row = |t: &wire::Tenant| {
             let cells = vec![
                 t.name.clone(),

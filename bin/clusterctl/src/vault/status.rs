@@ -290,7 +290,7 @@ pub(super) async fn points(session: &Session, bucket: &BucketName) -> anyhow::Re
         }
     }
     if session.format == Format::Json || from == u64::MAX {
-        session.format.print(&all.into(), || "the bucket has no recovery point yet".to_owned());
+        session.format.print(&all, || "the bucket has no recovery point yet".to_owned());
     }
     Ok(())
 }
