@@ -51,6 +51,7 @@ use tracing_subscriber::filter::{EnvFilter, LevelFilter};
 use crate::cli::Command;
 use crate::shared::approval::Pending;
 use crate::shared::exit::{EXIT_NOT_FOUND, EXIT_WAITS, code_of};
+use crate::shared::json::ErrorJson;
 use crate::shared::output;
 use crate::shared::output::Format;
 use crate::shared::session::Session;
@@ -105,7 +106,7 @@ fn fail(session: &Session, error: &anyhow::Error) -> ExitCode {
     if session.format == Format::Json {
         let code = code_of(error).map(ErrorCode::name);
         let text = proto::text::with_causes(error.as_ref());
-        output::line(&format!("{:#}", serde_json::json!({ "error": text, "code": code })));
+        session.format.print(&ErrorJson { error: text, code }, String::new);
     } else {
         output::complain(error);
     }

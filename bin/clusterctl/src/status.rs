@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 
 use crate::health::{advice, problems, recovery_points, vaults_json, verdict};
 use crate::shared::exit::EXIT_NOT_WHOLE;
-use crate::shared::output::{count, duration, size, volumes};
+use crate::shared::json::volumes;
+use crate::shared::output::{count, duration, size};
 use crate::shared::session::Session;
 use crate::task;
 

@@ -1,13 +1,16 @@
 //! `clusterctl whatif`: the effects of failures and of new nodes, before they happen.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use monitor::space::{Space, days_until_full, growth_bytes_per_day, profile_text, profiles_json};
 use proto::{ByteSize, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use crate::can_stop::{not_counted, servers};
 use crate::shared::arguments::Rate;
+use crate::shared::json::ToleranceJson;
 use crate::shared::output::{count, duration, size, tolerance};
 use crate::shared::session::Session;
 
@@ -280,29 +283,103 @@ impl Outlook {
         })
     }
 
-    fn to_json(&self) -> Value {
+    fn to_json(&self) -> OutlookJson {
         let answer = &self.answer;
-        let amount = |amount: Option<wire::Amount>| json!({ "groups": amount.unwrap_or_default().groups, "bytes": amount.unwrap_or_default().bytes });
-        let transfer = |bytes: u64, speed: Speed| {
-            json!({
-                "bytes": bytes, "bytes_per_s": speed.map(|(rate, _)| rate), "rate_is": speed.map(|(_, origin)| origin),
-                "seconds": speed.map(|(rate, _)| bytes.div_ceil(rate)),
-            })
+        let amount = |amount: Option<wire::Amount>| AmountJson {
+            groups: amount.unwrap_or_default().groups,
+            bytes: amount.unwrap_or_default().bytes,
         };
-        let new = |node: &wire::NewNode| json!({ "rack": node.rack, "disks": node.disks, "disk_bytes": node.disk_bytes });
-        json!({
-            "failed_disks": answer.failed_disks, "new_nodes": answer.new_nodes.iter().map(new).collect::<Value>(),
-            "unreadable": amount(answer.unreadable), "degraded": amount(answer.degraded), "below_policy": amount(answer.below_policy),
-            "tolerates": answer.tolerance.map(|left| json!({ "disks": left.disks, "nodes": left.nodes, "racks": left.racks })),
-            "unwritable_profiles": answer.unwritable_profiles, "outage": answer.is_outage,
-            "shortage": Some(&answer.shortage).filter(|shortage| !shortage.is_empty()),
-            "repair": transfer(answer.repair_bytes, self.repair), "rebalance": transfer(answer.rebalance_bytes, self.rebalance),
-            "used_bytes": answer.used_bytes, "capacity_bytes": answer.capacity_bytes, "free_bytes": self.free_bytes,
-            "profiles": profiles_json(&answer.profiles), "gain_bytes": self.gains().collect::<Value>(),
-            "failed_metas": answer.failed_members, "metas_without_rack": answer.members_without_rack, "metadata_stops": !answer.no_majority.is_empty(),
-            "fullest_permille": answer.fullest_permille, "days_until_full": days_until_full(self.free_bytes, self.growth),
-        })
+        let transfer = |bytes: u64, speed: Speed| TransferJson {
+            bytes,
+            bytes_per_s: speed.map(|(rate, _)| rate),
+            rate_is: speed.map(|(_, origin)| origin),
+            seconds: speed.map(|(rate, _)| bytes.div_ceil(rate)),
+        };
+        let new = |node: &wire::NewNode| NewNodeJson {
+            rack: node.rack.clone(),
+            disks: node.disks,
+            disk_bytes: node.disk_bytes,
+        };
+        OutlookJson {
+            failed_disks: answer.failed_disks.clone(),
+            new_nodes: answer.new_nodes.iter().map(new).collect(),
+            unreadable: amount(answer.unreadable),
+            degraded: amount(answer.degraded),
+            below_policy: amount(answer.below_policy),
+            tolerates: answer.tolerance.map(|left| ToleranceJson {
+                disks: left.disks,
+                nodes: left.nodes,
+                racks: left.racks,
+            }),
+            unwritable_profiles: answer.unwritable_profiles.clone(),
+            outage: answer.is_outage,
+            shortage: Some(answer.shortage.clone()).filter(|shortage| !shortage.is_empty()),
+            repair: transfer(answer.repair_bytes, self.repair),
+            rebalance: transfer(answer.rebalance_bytes, self.rebalance),
+            used_bytes: answer.used_bytes,
+            capacity_bytes: answer.capacity_bytes,
+            free_bytes: self.free_bytes,
+            profiles: profiles_json(&answer.profiles),
+            gain_bytes: self.gains().map(|(name, bytes)| (name.to_owned(), bytes)).collect(),
+            failed_metas: answer.failed_members.clone(),
+            metas_without_rack: answer.members_without_rack.clone(),
+            metadata_stops: !answer.no_majority.is_empty(),
+            fullest_permille: answer.fullest_permille,
+            days_until_full: days_until_full(self.free_bytes, self.growth),
+        }
     }
+}
+
+/// The reply of `whatif`.
+#[derive(Serialize)]
+struct OutlookJson {
+    failed_disks: Vec<u32>,
+    new_nodes: Vec<NewNodeJson>,
+    unreadable: AmountJson,
+    degraded: AmountJson,
+    below_policy: AmountJson,
+    tolerates: Option<ToleranceJson>,
+    unwritable_profiles: Vec<String>,
+    outage: bool,
+    shortage: Option<String>,
+    repair: TransferJson,
+    rebalance: TransferJson,
+    used_bytes: u64,
+    capacity_bytes: u64,
+    free_bytes: u64,
+    profiles: Value,
+    /// By profile: the room that the new nodes add to that of a rebalance alone.
+    gain_bytes: BTreeMap<String, u64>,
+    failed_metas: Vec<u64>,
+    metas_without_rack: Vec<u64>,
+    metadata_stops: bool,
+    fullest_permille: u32,
+    days_until_full: Option<u64>,
+}
+
+/// A node that `--add` assumes.
+#[derive(Serialize)]
+struct NewNodeJson {
+    rack: String,
+    disks: u32,
+    disk_bytes: u64,
+}
+
+/// A repair or a rebalance. Without a known rate, it has only its bytes.
+#[derive(Serialize)]
+struct TransferJson {
+    bytes: u64,
+    bytes_per_s: Option<u64>,
+    /// The origin of the rate.
+    rate_is: Option<&'static str>,
+    seconds: Option<u64>,
+}
+
+/// Placement groups, and the bytes of their objects.
+#[derive(Serialize)]
+struct AmountJson {
+    groups: u64,
+    bytes: u64,
 }
 
 fn transfer(bytes: u64, speed: Speed) -> String {

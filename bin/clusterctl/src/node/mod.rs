@@ -7,7 +7,8 @@ use monitor::summary::served_disks;
 use proto::{DiskId, NodeId, wire};
 use serde_json::json;
 
-use crate::shared::output::{health, table, view, volumes};
+use crate::shared::json::volumes;
+use crate::shared::output::{health, table, view};
 use crate::shared::question::ask;
 use crate::shared::session::Session;
 use crate::task;

@@ -7,7 +7,8 @@ use proto::wire::{CountEncryptedReply, Quantity, TenantKeys};
 use proto::{ErrorCode, Failure, TenantName};
 use serde_json::{Value, json};
 
-use crate::shared::output::{note, quantity_json, table};
+use crate::shared::json::quantity_json;
+use crate::shared::output::{note, table};
 use crate::shared::progress;
 use crate::shared::question::ask;
 use crate::shared::session::Session;

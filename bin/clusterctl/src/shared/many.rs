@@ -6,10 +6,11 @@ use client::{DeleteError, GetError, PutError};
 use indicatif::ProgressBar;
 use proto::ErrorCode;
 use proto::text::with_causes;
-use serde_json::{Value, json};
+use serde::Serialize;
 use tokio::task::JoinSet;
 
 use super::exit::code_of;
+use super::json::ErrorJson;
 use super::output::{Format, count, line, note};
 
 /// After this many failures of the cluster in a row, no further operation begins: all others would probably fail, too, each
@@ -17,9 +18,9 @@ use super::output::{Format, count, line, note};
 const HOPELESS: u32 = 16;
 
 /// The result of all successful operations.
-pub(crate) struct Outcome<'a> {
+pub(crate) struct Outcome<'a, T> {
     /// The result as JSON.
-    pub(crate) value: Value,
+    pub(crate) value: T,
     /// The result as text.
     pub(crate) text: String,
     /// Number of successful operations.
@@ -145,19 +146,23 @@ impl Tally {
     }
 
     /// Prints the result. The exit status is 1 if an item failed; then the message says how many of how many.
-    pub(crate) fn report(&self, format: Format, outcome: Outcome<'_>) -> ExitCode {
+    pub(crate) fn report(&self, format: Format, outcome: Outcome<'_, impl Serialize>) -> ExitCode {
         let error = self.error(&outcome);
-        let mut value = outcome.value;
+
         if format == Format::Json {
-            let failure = |failure: &Failure| json!({ "name": failure.name, "error": failure.error, "code": failure.code.map(ErrorCode::name) });
-            value["failed"] = self.failed().into();
-            value["failures"] = self.failures.iter().map(failure).collect();
-            value["not_tried"] = self.not_tried.into();
-            if let Some(error) = &error {
-                value["error"] = error.as_str().into();
-                value["code"] = Value::Null;
-            }
-            line(&format!("{value:#}"));
+            let failure = |failure: &Failure| FailureJson {
+                name: failure.name.clone(),
+                error: failure.error.clone(),
+                code: failure.code.map(ErrorCode::name),
+            };
+            let reply = TallyJson {
+                result: &outcome.value,
+                failed: self.failed(),
+                failures: self.failures.iter().map(failure).collect(),
+                not_tried: self.not_tried,
+                error: error.clone().map(|error| ErrorJson { error, code: None }),
+            };
+            format.print(&reply, String::new);
         } else {
             line(&outcome.text);
             if let Some(error) = &error {
@@ -167,7 +172,7 @@ impl Tally {
         if error.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
     }
 
-    fn error(&self, outcome: &Outcome<'_>) -> Option<String> {
+    fn error<T>(&self, outcome: &Outcome<'_, T>) -> Option<String> {
         let Outcome { done, noun, verb, problem, .. } = outcome;
         let all = done + self.failed() + self.not_tried;
         let failed = format!("{} of {} could not be {verb}", self.failed(), count(all, noun));
@@ -181,6 +186,27 @@ impl Tally {
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         (!parts.is_empty()).then(|| parts.join("; "))
     }
+}
+
+/// The reply of a command for many items.
+#[derive(Serialize)]
+struct TallyJson<T> {
+    /// The fields of the command itself.
+    #[serde(flatten)]
+    result: T,
+    failed: u64,
+    failures: Vec<FailureJson>,
+    not_tried: u64,
+    #[serde(flatten)]
+    error: Option<ErrorJson>,
+}
+
+/// An item that has failed.
+#[derive(Serialize)]
+struct FailureJson {
+    name: String,
+    error: String,
+    code: Option<&'static str>,
 }
 
 /// Whether every other item would get the same error.

@@ -6,6 +6,7 @@ pub(crate) mod bucket_settings;
 mod catch_up;
 pub(crate) mod exit;
 pub(crate) mod exposure;
+pub(crate) mod json;
 pub(crate) mod key_file;
 pub(crate) mod loss_limits;
 pub(crate) mod many;

@@ -9,7 +9,7 @@ pub(crate) use monitor::text::{count, duration, health, size};
 use proto::text::with_causes;
 use proto::{Timestamp, printable, wire};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// Ends a message about data that a command cannot reach.
 pub(crate) const SEE_RECOVERY: &str = "see \"Data is gone\" in the manual";
@@ -166,16 +166,6 @@ pub(crate) fn domain(domain: i32) -> &'static str {
     }
 }
 
-/// The file systems that a daemon needs, as JSON.
-pub(crate) fn volumes(volumes: &[wire::Volume]) -> Value {
-    let one = |volume: &wire::Volume| {
-        json!({
-            "path": volume.path, "capacity_bytes": volume.capacity_bytes, "available_bytes": volume.available_bytes,
-        })
-    };
-    volumes.iter().map(one).collect()
-}
-
 /// A point in time as text; empty for 0.
 pub(crate) fn time(millis: u64) -> String {
     if millis == 0 { String::new() } else { Timestamp::from_millis(millis).to_string() }
@@ -189,10 +179,6 @@ pub(crate) fn exact_time(time_ms: u64) -> String {
 /// `3 versions, 2 KiB`.
 pub(crate) fn quantity_text(quantity: wire::Quantity) -> String {
     format!("{}, {}", count(quantity.versions, "version"), size(quantity.bytes))
-}
-
-pub(crate) fn quantity_json(quantity: wire::Quantity) -> Value {
-    json!({ "versions": quantity.versions, "bytes": quantity.bytes })
 }
 
 /// A line with a label in its first column. The text may come from an intruder, so its control characters are escaped.

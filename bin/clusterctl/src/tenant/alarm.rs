@@ -4,7 +4,8 @@ use proto::limits::{ALARM_BYTES_MIN, ALARM_PERCENT, ALARM_VERSIONS_MIN};
 use proto::{TenantName, wire};
 use serde_json::json;
 
-use crate::shared::output::{quantity_json, quantity_text, size};
+use crate::shared::json::quantity_json;
+use crate::shared::output::{quantity_text, size};
 use crate::shared::session::Session;
 
 /// Parses `25`, `25%` or `off`, which is 0.

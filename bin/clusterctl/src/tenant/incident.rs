@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 use crate::s3::key::{key_json, key_table};
 use crate::shared::arguments::parse_time;
-use crate::shared::output::{count, exact_time, labelled, quantity_json, quantity_text, table, time};
+use crate::shared::json::quantity_json;
+use crate::shared::output::{count, exact_time, labelled, quantity_text, table, time};
 use crate::shared::progress::spinner;
 use crate::shared::session::Session;
 

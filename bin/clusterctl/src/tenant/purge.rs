@@ -7,7 +7,8 @@ use serde_json::{Map, Value, json};
 
 use crate::shared::approval::Request;
 use crate::shared::arguments::parse_time;
-use crate::shared::output::{exact_time, labelled, quantity_json, quantity_text, size, table, time};
+use crate::shared::json::quantity_json;
+use crate::shared::output::{exact_time, labelled, quantity_text, size, table, time};
 use crate::shared::progress::spinner;
 use crate::shared::question::confirm_plan;
 use crate::shared::session::Session;
