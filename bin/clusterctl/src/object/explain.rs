@@ -6,7 +6,8 @@
 use placement::ClusterMap;
 use proto::text::hex;
 use proto::{GroupId, InvalidInput, printable, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use crate::shared::object_path::Path;
 use crate::shared::output::size;
@@ -25,11 +26,14 @@ pub(super) async fn run(session: &Session, path: &Path) -> anyhow::Result<()> {
     for extent in &stat.extents {
         extents.push(explain_extent(&map, extent)?);
     }
-    let value = json!({
-        "key": key.as_str(), "version": stat.info.version.0, "size": stat.info.size, "inline": stat.is_inline,
-        "map_version": map.version(),
-        "extents": extents.iter().map(|(value, _)| value).collect::<Vec<_>>(),
-    });
+    let value = ExplanationJson {
+        key: key.as_str().to_owned(),
+        version: stat.info.version.0,
+        size: stat.info.size,
+        inline: stat.is_inline,
+        map_version: map.version(),
+        extents: extents.iter().map(|(value, _)| value).collect(),
+    };
     session.format.print(&value, || {
         let mut text = vec![format!(
             "{}/{}, version {}, {}; tolerates: {}",
@@ -48,20 +52,44 @@ pub(super) async fn run(session: &Session, path: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn explain_extent(map: &ClusterMap, extent: &wire::Extent) -> Result<(Value, String), InvalidInput> {
+/// The reply of `object explain`.
+#[derive(Serialize)]
+struct ExplanationJson<'a> {
+    key: String,
+    version: u64,
+    size: u64,
+    inline: bool,
+    map_version: u64,
+    extents: Vec<&'a ExtentJson>,
+}
+
+fn explain_extent(map: &ClusterMap, extent: &wire::Extent) -> Result<(ExtentJson, String), InvalidInput> {
     let group = GroupId(extent.group);
     let explanation =
         map.groups().get(&group).and_then(|group| placement::explain(map, group)).ok_or_else(|| {
             InvalidInput::new(format!("group {group} is not in the cluster map yet: try again"))
         })?;
     let missing: Vec<usize> = (0..32).filter(|slot| extent.missing >> slot & 1 == 1).collect();
-    let value = json!({
-        "extent": hex(&extent.id), "length": extent.length, "group": extent.group,
-        "missing_slots": missing, "explanation": serde_json::to_value(&explanation).unwrap_or_default(),
-    });
+    let value = ExtentJson {
+        extent: hex(&extent.id),
+        length: extent.length,
+        group: extent.group,
+        missing_slots: missing.clone(),
+        explanation: serde_json::to_value(&explanation).unwrap_or_default(),
+    };
     let mut text = format!("\nextent {}, {}, in {explanation}", hex(&extent.id), size(extent.length));
     if !missing.is_empty() {
         text += &format!("\nslots that lack shards of this extent, which are repaired first: {missing:?}");
     }
     Ok((value, text))
+}
+
+/// An extent, and the reasons for the places of its shards.
+#[derive(Serialize)]
+struct ExtentJson {
+    extent: String,
+    length: u64,
+    group: u32,
+    missing_slots: Vec<usize>,
+    explanation: Value,
 }

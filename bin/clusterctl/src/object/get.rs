@@ -12,7 +12,7 @@ use indicatif::ProgressBar;
 use os::Host;
 use proto::text::shell_word;
 use proto::{ErrorCode, ObjectKey, printable};
-use serde_json::json;
+use serde::Serialize;
 
 use super::attributes::Attributes;
 use super::target::{FileTarget, file_for};
@@ -85,9 +85,17 @@ async fn get_one(session: &Session, arguments: &Arguments) -> anyhow::Result<()>
         note(&format!("clusterctl: there are objects below {tree}; to read them: {command}"));
     }
     let (bytes, file) = (read?, file.display().to_string());
-    let value = json!({ "key": key.as_str(), "bytes": bytes, "file": file });
+    let value = FileJson { key: key.as_str().to_owned(), bytes, file: file.clone() };
     session.format.print(&value, || format!("read {} into {}", size(bytes), printable(&file)));
     Ok(())
+}
+
+/// The reply for one object.
+#[derive(Serialize)]
+struct FileJson {
+    key: String,
+    bytes: u64,
+    file: String,
 }
 
 /// Reads one object into a file, and returns how many bytes it was.
@@ -154,7 +162,7 @@ async fn get_tree(session: &Session, arguments: &Arguments) -> anyhow::Result<Ex
     ended?;
     let target = printable(&arguments.target.display().to_string()).into_owned();
     let outcome = Outcome {
-        value: json!({ "files": files, "bytes": bytes }),
+        value: TreeJson { files, bytes },
         text: format!("read {}, {}, into {target}", count(files, "file"), size(bytes)),
         done: files,
         noun: "object",
@@ -162,6 +170,13 @@ async fn get_tree(session: &Session, arguments: &Arguments) -> anyhow::Result<Ex
         problem: None,
     };
     Ok(tally.report(session.format, outcome))
+}
+
+/// The reply for a tree.
+#[derive(Serialize)]
+struct TreeJson {
+    files: u64,
+    bytes: u64,
 }
 
 async fn list_all(bucket: &Bucket<Host>, prefix: &str) -> anyhow::Result<Vec<ObjectInfo>> {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use client::{ListOptions, ObjectInfo, Page};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::shared::object_path::Path;
 use crate::shared::output::{Format, PagedTable, line, size};
@@ -58,17 +58,34 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         }
     }
     if session.format == Format::Json {
-        let object = |o: &ObjectInfo| {
-            json!({
-                "key": o.key.as_str(), "size": o.size, "version": o.version.0,
-                "modified_ms": o.modified.as_millis(), "crc32c": format!("{:08x}", o.crc32c),
-            })
+        let object = |o: &ObjectInfo| ObjectJson {
+            key: o.key.as_str().to_owned(),
+            size: o.size,
+            version: o.version.0,
+            modified_ms: o.modified.as_millis(),
+            crc32c: format!("{:08x}", o.crc32c),
         };
-        let value =
-            json!({ "objects": objects.iter().map(object).collect::<Vec<_>>(), "prefixes": prefixes });
+        let value = ListingJson { objects: objects.iter().map(object).collect(), prefixes };
         session.format.print(&value, String::new);
     }
     Ok(())
+}
+
+/// The reply of `object ls`.
+#[derive(Serialize)]
+struct ListingJson {
+    objects: Vec<ObjectJson>,
+    prefixes: Vec<String>,
+}
+
+/// An object in a listing.
+#[derive(Serialize)]
+struct ObjectJson {
+    key: String,
+    size: u64,
+    version: u64,
+    modified_ms: u64,
+    crc32c: String,
 }
 
 /// A row with size, time and key. A prefix has only the key.

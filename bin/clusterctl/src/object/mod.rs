@@ -11,11 +11,13 @@ mod target;
 mod tree;
 mod undelete;
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use proto::printable;
-use serde_json::json;
+use serde::Serialize;
 
+use crate::shared::json::ToleranceJson;
 use crate::shared::object_path::Path;
 use crate::shared::output;
 use crate::shared::session::Session;
@@ -67,13 +69,22 @@ async fn stat(session: &Session, object: &Path) -> anyhow::Result<()> {
     let (bucket, key) = object.object(session).await?;
     let stat = bucket.stat(&key).await?;
     let info = &stat.info;
-    let value = json!({
-        "key": info.key.as_str(), "version": info.version.0, "size": info.size,
-        "crc32c": format!("{:08x}", info.crc32c), "modified_ms": info.modified.as_millis(),
-        "content_type": info.content_type, "user_metadata": info.user_metadata,
-        "tolerates": { "disks": stat.tolerates.disks, "nodes": stat.tolerates.nodes, "racks": stat.tolerates.racks },
-        "inline": stat.is_inline, "extents": stat.extents.len(),
-    });
+    let value = StatJson {
+        key: info.key.as_str().to_owned(),
+        version: info.version.0,
+        size: info.size,
+        crc32c: format!("{:08x}", info.crc32c),
+        modified_ms: info.modified.as_millis(),
+        content_type: info.content_type.clone(),
+        user_metadata: info.user_metadata.clone(),
+        tolerates: ToleranceJson {
+            disks: stat.tolerates.disks,
+            nodes: stat.tolerates.nodes,
+            racks: stat.tolerates.racks,
+        },
+        inline: stat.is_inline,
+        extents: stat.extents.len(),
+    };
     session.format.print(&value, || {
         let place = match (stat.is_inline, stat.extents.len()) {
             (true, _) => "in the metadata record, on every metadata server".to_owned(),
@@ -96,4 +107,19 @@ async fn stat(session: &Session, object: &Path) -> anyhow::Result<()> {
         lines.join("\n")
     });
     Ok(())
+}
+
+/// The reply of `object stat`.
+#[derive(Serialize)]
+struct StatJson {
+    key: String,
+    version: u64,
+    size: u64,
+    crc32c: String,
+    modified_ms: u64,
+    content_type: String,
+    user_metadata: BTreeMap<String, String>,
+    tolerates: ToleranceJson,
+    inline: bool,
+    extents: usize,
 }

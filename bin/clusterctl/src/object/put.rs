@@ -11,12 +11,13 @@ use indicatif::ProgressBar;
 use os::Host;
 use proto::limits::INLINE_BYTES_MAX;
 use proto::{ObjectKey, Version, printable};
-use serde_json::{Value, json};
+use serde::Serialize;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::source::{Change, FileSource, Input};
 use super::tree::{EMPTY_DIRECTORY, LeftOut, Tree, TreeFile, UNFINISHED_COPY};
+use crate::shared::json::{ErrorJson, ToleranceJson};
 use crate::shared::many::{Outcome, Tally};
 use crate::shared::object_path::Path;
 use crate::shared::output::{Format, count, note, size};
@@ -206,10 +207,10 @@ async fn put_one(
         stored => stored?,
     };
     let mut value = receipt_json(&key, &receipt);
-    value["changed"] = change.map(|change| change.to_string()).into();
+    value.changed = change.map(|change| change.to_string());
     let is_whole = change.is_none() || arguments.allow_changes;
     if !is_whole {
-        (value["error"], value["code"]) = (value["changed"].clone(), Value::Null);
+        value.error = value.changed.clone().map(|error| ErrorJson { error, code: None });
     }
     session.format.print(&value, || {
         format!(
@@ -226,13 +227,40 @@ async fn put_one(
     Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn receipt_json(key: &ObjectKey, receipt: &Receipt) -> Value {
-    json!({
-        "key": key.as_str(), "version": receipt.version.0, "size": receipt.size,
-        "crc32c": format!("{:08x}", receipt.crc32c), "modified_ms": receipt.modified.as_millis(),
-        "tolerates": { "disks": receipt.tolerates.disks, "nodes": receipt.tolerates.nodes, "racks": receipt.tolerates.racks },
-        "below_policy": receipt.below_policy, "slots_missing": receipt.slots_missing,
-    })
+fn receipt_json(key: &ObjectKey, receipt: &Receipt) -> ReceiptJson {
+    ReceiptJson {
+        key: key.as_str().to_owned(),
+        version: receipt.version.0,
+        size: receipt.size,
+        crc32c: format!("{:08x}", receipt.crc32c),
+        modified_ms: receipt.modified.as_millis(),
+        tolerates: ToleranceJson {
+            disks: receipt.tolerates.disks,
+            nodes: receipt.tolerates.nodes,
+            racks: receipt.tolerates.racks,
+        },
+        below_policy: receipt.below_policy,
+        slots_missing: receipt.slots_missing,
+        changed: None,
+        error: None,
+    }
+}
+
+/// The reply for one file.
+#[derive(Serialize)]
+struct ReceiptJson {
+    key: String,
+    version: u64,
+    size: u64,
+    crc32c: String,
+    modified_ms: u64,
+    tolerates: ToleranceJson,
+    below_policy: bool,
+    slots_missing: usize,
+    /// How the file changed while it was read.
+    changed: Option<String>,
+    #[serde(flatten)]
+    error: Option<ErrorJson>,
 }
 
 async fn put_tree(
@@ -264,7 +292,7 @@ async fn put_tree(
     }
     let changed = count(summary.changed.len() as u64, "file") + " changed while being read";
     let outcome = Outcome {
-        value: summary.to_json(&tree.left_out),
+        value: summary.reply(&tree.left_out),
         text: summary.to_text(&tree.left_out),
         done: summary.files + summary.existed,
         noun: "file",
@@ -306,16 +334,22 @@ impl Summary {
         self.tolerates = Some((receipt.tolerates.disks.min(disks), receipt.tolerates.racks.min(racks)));
     }
 
-    fn to_json(&self, left_out: &[LeftOut]) -> Value {
-        let changed = |(file, how): &(String, String)| json!({ "name": file, "how": how });
-        let entry = |entry: &LeftOut| json!({ "name": entry.path.display().to_string(), "kind": entry.kind });
-        json!({
-            "files": self.files, "bytes": self.bytes, "inline": self.inline, "existed": self.existed,
-            "passed_over": passed_over(left_out),
-            "others_tolerate_at_least": self.tolerates.map(|(disks, racks)| json!({ "disks": disks, "racks": racks })),
-            "left_out": left_out.iter().map(entry).collect::<Value>(),
-            "changed": self.changed.iter().map(changed).collect::<Value>(),
-        })
+    fn reply(&self, left_out: &[LeftOut]) -> TreeJson {
+        let changed = |(file, how): &(String, String)| ChangedJson { name: file.clone(), how: how.clone() };
+        let entry =
+            |entry: &LeftOut| LeftOutJson { name: entry.path.display().to_string(), kind: entry.kind };
+        TreeJson {
+            files: self.files,
+            bytes: self.bytes,
+            inline: self.inline,
+            existed: self.existed,
+            passed_over: passed_over(left_out),
+            others_tolerate_at_least: self
+                .tolerates
+                .map(|(disks, racks)| LeastToleranceJson { disks, racks }),
+            left_out: left_out.iter().map(entry).collect(),
+            changed: self.changed.iter().map(changed).collect(),
+        }
     }
 
     fn to_text(&self, left_out: &[LeftOut]) -> String {
@@ -359,6 +393,41 @@ impl Summary {
     }
 }
 
+/// The reply for a tree.
+#[derive(Serialize)]
+struct TreeJson {
+    files: u64,
+    bytes: u64,
+    inline: u64,
+    existed: u64,
+    passed_over: usize,
+    /// Covers the files that are not inline.
+    others_tolerate_at_least: Option<LeastToleranceJson>,
+    left_out: Vec<LeftOutJson>,
+    changed: Vec<ChangedJson>,
+}
+
+/// The fewest failures that any of the stored files tolerates.
+#[derive(Serialize)]
+struct LeastToleranceJson {
+    disks: u32,
+    racks: u32,
+}
+
+/// An entry of the tree that is not stored.
+#[derive(Serialize)]
+struct LeftOutJson {
+    name: String,
+    kind: &'static str,
+}
+
+/// A file that changed while it was read.
+#[derive(Serialize)]
+struct ChangedJson {
+    name: String,
+    how: String,
+}
+
 /// Entries that are neither files nor directories.
 fn passed_over(left_out: &[LeftOut]) -> usize {
     left_out.iter().filter(|entry| !matches!(entry.kind, EMPTY_DIRECTORY | UNFINISHED_COPY)).count()
@@ -367,8 +436,15 @@ fn passed_over(left_out: &[LeftOut]) -> usize {
 #[cfg(test)]
 mod tests {
     use proto::Timestamp;
+    use serde_json::{Value, json};
 
     use super::*;
+
+    impl Summary {
+        fn to_json(&self, left_out: &[LeftOut]) -> Value {
+            json!(self.reply(left_out))
+        }
+    }
 
     fn stored(size: u64, disks: u32) -> Stored {
         let tolerates = client::Tolerance { disks, nodes: disks, racks: 1 };

@@ -7,7 +7,7 @@ use client::{Bucket, DeleteError, ListOptions, ObjectInfo, Precondition};
 use os::Host;
 use proto::text::shell_word;
 use proto::{ObjectKey, Timestamp, Version, printable};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::many::{Outcome, Tally};
 use crate::shared::object_path::Path;
@@ -79,7 +79,7 @@ async fn remove_objects(
         // One after the other, since the same key may be given twice.
         tally.run(1, objects.iter().cloned(), work, |one| removed.push(one)).await?;
     }
-    let value: Value = removed.iter().map(Removed::to_json).collect();
+    let value: Vec<_> = removed.iter().map(Removed::to_json).collect();
     let text = removed.iter().map(Removed::to_text).collect::<Vec<_>>().join("\n");
     if session.format == Format::Text {
         removed
@@ -91,11 +91,18 @@ async fn remove_objects(
         session.format.print(&value, || text);
         return Ok(ExitCode::SUCCESS);
     }
-    let (value, done) = (json!({ "objects": value }), removed.len() as u64);
+    let value = PartlyRemovedJson { objects: value };
+    let done = removed.len() as u64;
     Ok(tally.report(
         session.format,
         Outcome { value, text, done, noun: "object", verb: "deleted", problem: None },
     ))
+}
+
+/// The reply if some objects could not be deleted. Without a failure, the reply is the bare list.
+#[derive(Serialize)]
+struct PartlyRemovedJson {
+    objects: Vec<RemovedJson>,
 }
 
 async fn remove_object(
@@ -121,9 +128,21 @@ impl Removed {
         if self.existed { format!("deleted {object}") } else { format!("{object} did not exist") }
     }
 
-    fn to_json(&self) -> Value {
-        json!({ "object": self.object, "existed": self.existed, "objects_below": self.below.is_some() })
+    fn to_json(&self) -> RemovedJson {
+        RemovedJson {
+            object: self.object.clone(),
+            existed: self.existed,
+            objects_below: self.below.is_some(),
+        }
     }
+}
+
+/// One object of the command line.
+#[derive(Serialize)]
+struct RemovedJson {
+    object: String,
+    existed: bool,
+    objects_below: bool,
 }
 
 /// All counted objects below a prefix.
@@ -174,7 +193,7 @@ async fn remove_trees(session: &Session, arguments: &Arguments) -> anyhow::Resul
         text += &format!("; {} changed meanwhile and not deleted", count(gone.changed, "object"));
     }
     let outcome = Outcome {
-        value: json!({ "deleted": gone.objects, "bytes": gone.bytes, "changed": gone.changed }),
+        value: TreesJson { deleted: gone.objects, bytes: gone.bytes, changed: gone.changed },
         text,
         done: gone.objects,
         noun: "object",
@@ -182,6 +201,14 @@ async fn remove_trees(session: &Session, arguments: &Arguments) -> anyhow::Resul
         problem: None,
     };
     Ok(tally.report(session.format, outcome))
+}
+
+/// The reply with `--recursive`.
+#[derive(Serialize)]
+struct TreesJson {
+    deleted: u64,
+    bytes: u64,
+    changed: u64,
 }
 
 /// The deleted objects.

@@ -7,7 +7,7 @@ use client::Bucket;
 use os::Host;
 use proto::time::Period;
 use proto::{ErrorCode, Failure, Timestamp, wire};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::{applied_settings, refuse_later_settings};
@@ -176,9 +176,9 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         count(objects, "object"),
         size(bytes)
     );
-    let mut value = json!({ "objects": objects, "bytes": bytes, "replaced": replaced, "restored": 0 });
+    let mut value = UndeleteJson { objects, bytes, replaced, restored: 0, newer_keys: None };
     let later = Later::read(session, &bucket, as_of_ms, is_key).await?;
-    value["newer_keys"] = json!(later.plan.as_ref().filter(|_| !is_key).map(|plan| plan.counts.newer_keys));
+    value.newer_keys = later.plan.as_ref().filter(|_| !is_key).map(|plan| plan.counts.newer_keys);
     if as_of_ms > 0 && !is_key {
         later.tell_newer_keys();
     }
@@ -224,7 +224,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         bar.set_position(restored);
     }
     bar.finish_and_clear();
-    value["restored"] = json!(restored);
+    value.restored = restored;
     session.format.print(&value, || format!("restored {}", count(restored, "object")));
     recipient.check(&asked, false).await?;
     if restored >= objects {
@@ -235,6 +235,17 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         objects - restored
     ));
     Ok(ExitCode::FAILURE)
+}
+
+/// The reply of `object undelete`.
+#[derive(Serialize)]
+struct UndeleteJson {
+    objects: u64,
+    bytes: u64,
+    replaced: u64,
+    restored: u64,
+    /// The keys that did not exist at the time of `--as-of`, if they are known.
+    newer_keys: Option<u64>,
 }
 
 async fn plan(mut search: Search<'_>, lists: bool) -> anyhow::Result<Plan> {

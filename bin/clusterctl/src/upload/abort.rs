@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use client::Bucket;
 use os::Host;
 use proto::{CommandId, ErrorCode, Failure, ObjectKey, Timestamp, printable};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::open::{OpenUpload, Total};
+use super::open::{OpenUpload, Total, UploadJson};
 use super::search::{Filter, Search};
 use crate::shared::exit::code_of;
 use crate::shared::many::{Outcome, Tally};
@@ -76,10 +76,23 @@ async fn abort_one(session: &Session, path: &Path, id: CommandId) -> anyhow::Res
         }
         Err(error) => return Err(error.into()),
     }
-    let value =
-        json!({ "bucket": bucket.name().as_str(), "key": key.as_str(), "id": id.to_string(), "aborted": 1 });
+    let value = AbortedOneJson {
+        bucket: bucket.name().as_str().to_owned(),
+        key: key.as_str().to_owned(),
+        id: id.to_string(),
+        aborted: 1,
+    };
     session.format.print(&value, || format!("aborted upload {id} of {}", printable(&name)));
     Ok(())
+}
+
+/// The reply for one upload.
+#[derive(Serialize)]
+struct AbortedOneJson {
+    bucket: String,
+    key: String,
+    id: String,
+    aborted: u64,
 }
 
 /// Looks for the key of an upload in a bucket. A key with control characters cannot be copied from a terminal.
@@ -100,10 +113,14 @@ async fn abort_many(session: &Session, arguments: &Arguments) -> anyhow::Result<
     let mut planned = search.clone().all().await?;
     listing.finish_and_clear();
     let total = Total::of(&planned);
-    let mut value = json!({
-        "uploads": planned.iter().map(OpenUpload::to_json).collect::<Value>(),
-        "total_uploads": total.uploads, "total_bytes": total.bytes(), "aborted": 0, "aborted_bytes": 0, "changed": 0,
-    });
+    let mut value = AbortedManyJson {
+        uploads: planned.iter().map(OpenUpload::reply).collect(),
+        total_uploads: total.uploads,
+        total_bytes: total.bytes(),
+        aborted: 0,
+        aborted_bytes: Some(0),
+        changed: 0,
+    };
     if planned.is_empty() {
         session.format.print(&value, || search.found_nothing());
         return Ok(ExitCode::SUCCESS);
@@ -149,12 +166,24 @@ async fn abort_many(session: &Session, arguments: &Arguments) -> anyhow::Result<
     if changed > 0 {
         text += &format!("; {} ended or went on meanwhile", count(changed, "upload"));
     }
-    value["aborted"] = aborted.uploads.into();
-    value["aborted_bytes"] = aborted.bytes().into();
-    value["changed"] = changed.into();
+    value.aborted = aborted.uploads;
+    value.aborted_bytes = aborted.bytes();
+    value.changed = changed;
     let outcome =
         Outcome { value, text, done: aborted.uploads, noun: "upload", verb: "aborted", problem: None };
     Ok(tally.report(session.format, outcome))
+}
+
+/// The reply for many uploads: the plan, and the result.
+#[derive(Serialize)]
+struct AbortedManyJson {
+    uploads: Vec<UploadJson>,
+    total_uploads: u64,
+    total_bytes: Option<u64>,
+    aborted: u64,
+    aborted_bytes: Option<u64>,
+    /// The uploads that ended or went on meanwhile.
+    changed: u64,
 }
 
 /// Returns the upload if this call has aborted it, and `None` if it had ended before.

@@ -2,9 +2,9 @@
 
 use proto::text::shell_word;
 use proto::{Timestamp, printable};
-use serde_json::json;
+use serde::Serialize;
 
-use super::open::{OpenUpload, Total};
+use super::open::{OpenUpload, Total, UploadJson};
 use super::search::{Filter, Search};
 use crate::shared::object_path::Path;
 use crate::shared::output::{Format, line};
@@ -40,7 +40,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         page.truncate(left);
         left -= page.len();
         if session.format == Format::Json {
-            listed.extend(page.iter().map(OpenUpload::to_json));
+            listed.extend(page.iter().map(OpenUpload::reply));
         } else if !page.is_empty() {
             let rows = Vec::from_iter(page.iter().map(|upload| upload.row(now)));
             if !line(&table.page(&rows)) {
@@ -49,7 +49,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         }
         example = most_forgotten(example.into_iter().chain(page), now);
     }
-    let value = json!({ "uploads": listed, "total_uploads": total.uploads, "total_bytes": total.bytes() });
+    let value = ListingJson { uploads: listed, total_uploads: total.uploads, total_bytes: total.bytes() };
     session.format.print(&value, || match total.uploads {
         0 => search.found_nothing(),
         _ => format!("in all: {}", total.to_text()),
@@ -58,6 +58,14 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         session.say(&advice(&example, arguments.prefix.as_ref(), &session.flags()));
     }
     Ok(())
+}
+
+/// The reply of `upload ls`. The totals also cover the uploads beyond `--max`.
+#[derive(Serialize)]
+struct ListingJson {
+    uploads: Vec<UploadJson>,
+    total_uploads: u64,
+    total_bytes: Option<u64>,
 }
 
 /// The upload that has been idle for the longest time, among those that take bytes if there are any.

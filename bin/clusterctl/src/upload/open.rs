@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::{BucketName, CommandId, ObjectKey, Timestamp, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::output::{PagedTable, count, duration, size};
 
@@ -84,15 +84,32 @@ impl OpenUpload {
         vec![self.id.to_string(), kind, self.id.made().to_string(), last_part, parts, bytes, self.path()]
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    pub(super) fn reply(&self) -> UploadJson {
         let details = self.details;
-        json!({
-            "bucket": self.bucket.as_str(), "key": self.key.as_str(), "id": self.id.to_string(),
-            "kind": details.and_then(Kind::of).map(Kind::name), "begun_ms": self.id.made().as_millis(),
-            "last_part_ms": details.filter(|details| details.parts > 0).map(|details| details.changed_ms),
-            "parts": details.map(|details| details.parts), "bytes": details.map(|details| details.bytes),
-        })
+        UploadJson {
+            bucket: self.bucket.as_str().to_owned(),
+            key: self.key.as_str().to_owned(),
+            id: self.id.to_string(),
+            kind: details.and_then(Kind::of).map(Kind::name),
+            begun_ms: self.id.made().as_millis(),
+            last_part_ms: details.filter(|details| details.parts > 0).map(|details| details.changed_ms),
+            parts: details.map(|details| details.parts),
+            bytes: details.map(|details| details.bytes),
+        }
     }
+}
+
+/// An open upload. A leader before 0.5.0 tells neither its kind nor its parts.
+#[derive(Serialize)]
+pub(super) struct UploadJson {
+    bucket: String,
+    key: String,
+    id: String,
+    kind: Option<&'static str>,
+    begun_ms: u64,
+    last_part_ms: Option<u64>,
+    parts: Option<u32>,
+    bytes: Option<u64>,
 }
 
 /// The sum of some uploads.
@@ -135,7 +152,15 @@ impl Total {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
+
+    impl OpenUpload {
+        fn to_json(&self) -> Value {
+            json!(self.reply())
+        }
+    }
 
     pub(in crate::upload) const NOW: Timestamp = Timestamp::from_millis(10_000_000);
 
