@@ -1,16 +1,18 @@
 //! The report of a measurement, as text and as JSON.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use proto::printable;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::arguments::Plan;
 use super::load::Outcome;
 use super::measured::{Failed, Kind, Succeeded, ratio, rounded};
-use super::timeline::Point;
+use super::timeline::{Point, PointJson};
 use super::usage::Usage;
+use crate::shared::json::ErrorJson;
 use crate::shared::output::{count, size, table};
 
 /// Reported quantiles, with their names in JSON.
@@ -187,44 +189,104 @@ impl Report<'_> {
         remarks
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    pub(super) fn to_json(&self) -> ReportJson {
         let (plan, measured, seconds) = (self.plan, &self.outcome.measured, self.seconds());
         let kind = |(kind, succeeded): (&Kind, &Succeeded)| {
             let operations = succeeded.latency_us.len();
             let latency = |(quantile, name): (f64, &str)| {
-                (name.to_owned(), succeeded.latency_us.value_at_quantile(quantile).into())
+                (name.to_owned(), succeeded.latency_us.value_at_quantile(quantile))
             };
-            let value = json!({
-                "operations": operations, "bytes": succeeded.bytes,
-                "operations_per_s": rounded(ratio(operations, 1) / seconds),
-                "mb_per_s": rounded(ratio(succeeded.bytes, 1_000_000) / seconds),
-                "latency_us": QUANTILES.into_iter().map(latency).collect::<serde_json::Map<_, _>>(),
-            });
+            let value = ResultJson {
+                operations,
+                bytes: succeeded.bytes,
+                operations_per_s: rounded(ratio(operations, 1) / seconds),
+                mb_per_s: rounded(ratio(succeeded.bytes, 1_000_000) / seconds),
+                latency_us: QUANTILES.into_iter().map(latency).collect(),
+            };
             (kind.name().to_owned(), value)
         };
-        let failure = |((kind, code), failed): (&(Kind, Option<&str>), &Failed)| json!({ "operation": kind.name(), "code": code, "count": failed.count, "first": failed.first });
+        let failure = |((kind, code), failed): (&(Kind, Option<&str>), &Failed)| FailureJson {
+            operation: kind.name(),
+            code: code.map(str::to_owned),
+            count: failed.count,
+            first: failed.first.clone(),
+        };
         let (client, servers) = self.cpu_seconds();
-        let mut value = json!({
-            "workload": plan.workload.to_string(), "object_bytes": plan.size, "concurrency": plan.concurrency,
-            "rate": plan.schedule.rate, "bucket": self.bucket, "profile": self.profile, "seconds": rounded(seconds),
-            "results": measured.succeeded.iter().map(kind).collect::<serde_json::Map<_, _>>(),
-            "failed": measured.failures(),
-            "failures": measured.failed.iter().map(failure).collect::<Value>(),
-            "rate_followed": plan.schedule.rate.map(|_| self.is_rate_followed()), "not_begun": self.not_begun(),
-            "client_cpu_s": rounded(client), "client_cpu_s_per_gb": self.per_gb(client).map(rounded),
-            "server_cpu_s": servers.map(rounded),
-            "server_cpu_s_per_gb": servers.and_then(|seconds| self.per_gb(seconds)).map(rounded),
-            "client_memory_bytes": self.usage.client.memory_bytes,
-            "server_memory_bytes": self.usage.servers.map(|servers| servers.memory_bytes),
-            "per_byte": self.per_byte().map(|(name, _, bytes)| (name, rounded(bytes))).collect::<Value>(),
-            "interrupted": self.is_interrupted, "objects_left": self.left.is_some(),
-            "timeline": self.points().into_iter().map(Point::to_json).collect::<Value>(),
-        });
-        if let Some(error) = self.error() {
-            (value["error"], value["code"]) = (error.into(), Value::Null);
+        ReportJson {
+            workload: plan.workload.to_string(),
+            object_bytes: plan.size,
+            concurrency: plan.concurrency,
+            rate: plan.schedule.rate,
+            bucket: self.bucket.to_owned(),
+            profile: self.profile.to_owned(),
+            seconds: rounded(seconds),
+            results: measured.succeeded.iter().map(kind).collect(),
+            failed: measured.failures(),
+            failures: measured.failed.iter().map(failure).collect(),
+            rate_followed: plan.schedule.rate.map(|_| self.is_rate_followed()),
+            not_begun: self.not_begun(),
+            client_cpu_s: rounded(client),
+            client_cpu_s_per_gb: self.per_gb(client).map(rounded),
+            server_cpu_s: servers.map(rounded),
+            server_cpu_s_per_gb: servers.and_then(|seconds| self.per_gb(seconds)).map(rounded),
+            client_memory_bytes: self.usage.client.memory_bytes,
+            server_memory_bytes: self.usage.servers.map(|servers| servers.memory_bytes),
+            per_byte: self.per_byte().map(|(name, _, bytes)| (name, rounded(bytes))).collect(),
+            interrupted: self.is_interrupted,
+            objects_left: self.left.is_some(),
+            timeline: self.points().into_iter().map(Point::to_json).collect(),
+            error: self.error().map(|error| ErrorJson { error, code: None }),
         }
-        value
     }
+}
+
+/// The reply of `bench`.
+#[derive(Serialize)]
+pub(super) struct ReportJson {
+    workload: String,
+    object_bytes: u64,
+    concurrency: u32,
+    rate: Option<u32>,
+    bucket: String,
+    profile: String,
+    seconds: f64,
+    results: BTreeMap<String, ResultJson>,
+    failed: u64,
+    failures: Vec<FailureJson>,
+    rate_followed: Option<bool>,
+    not_begun: u64,
+    client_cpu_s: f64,
+    client_cpu_s_per_gb: Option<f64>,
+    server_cpu_s: Option<f64>,
+    server_cpu_s_per_gb: Option<f64>,
+    client_memory_bytes: u64,
+    server_memory_bytes: Option<u64>,
+    per_byte: BTreeMap<&'static str, f64>,
+    interrupted: bool,
+    objects_left: bool,
+    timeline: Vec<PointJson>,
+    #[serde(flatten)]
+    error: Option<ErrorJson>,
+}
+
+/// The failures of one kind of operation with one error code.
+#[derive(Serialize)]
+struct FailureJson {
+    operation: &'static str,
+    code: Option<String>,
+    count: u64,
+    first: String,
+}
+
+/// The successful operations of one kind.
+#[derive(Serialize)]
+struct ResultJson {
+    operations: u64,
+    bytes: u64,
+    operations_per_s: f64,
+    mb_per_s: f64,
+    /// By the names in [`QUANTILES`].
+    latency_us: BTreeMap<String, u64>,
 }
 
 fn millis(latency_us: &Histogram<u64>, quantile: f64) -> String {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::measured::{ratio, rounded, span_histogram};
 
@@ -103,13 +103,25 @@ impl Timeline {
 }
 
 impl Point {
-    pub(super) fn to_json(self) -> Value {
-        json!({
-            "seconds": rounded(self.seconds), "operations_per_s": rounded(self.operations_per_s),
-            "mb_per_s": rounded(self.mb_per_s),
-            "median_us": self.median_us, "p99_us": self.p99_us,
-        })
+    pub(super) fn to_json(self) -> PointJson {
+        PointJson {
+            seconds: rounded(self.seconds),
+            operations_per_s: rounded(self.operations_per_s),
+            mb_per_s: rounded(self.mb_per_s),
+            median_us: self.median_us,
+            p99_us: self.p99_us,
+        }
     }
+}
+
+/// A [`Point`] with rounded figures.
+#[derive(Serialize)]
+pub(super) struct PointJson {
+    seconds: f64,
+    operations_per_s: f64,
+    mb_per_s: f64,
+    median_us: Option<u64>,
+    p99_us: Option<u64>,
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use import::{Counts, Depth, Options, Outcome, Pass, Passes, Resources, Target};
 use proto::{BucketName, ProfileName, wire};
-use serde_json::json;
+use serde::Serialize;
 
 use self::cache::Cache;
 use self::remote::Remote;
@@ -118,10 +118,8 @@ pub(crate) async fn run(session: &Session, Command::S3(arguments): Command) -> a
         recipient.check(&asked, arguments.versions).await.context("the copy is not complete")?;
     }
     let Outcome { counts, is_settled } = outcome;
-    let mut value = json!(counts);
-    value["complete"] = json!(is_complete);
-    value["dry_run"] = json!(is_dry);
-    value["compared"] = json!(depth.name());
+    let value =
+        ImportJson { counts: &counts, complete: is_complete, dry_run: is_dry, compared: depth.name() };
     let verdict = match (is_complete, is_dry, is_settled) {
         (true, ..) => format!("the copy is complete, by a comparison of the {}", depth.name()),
         (_, true, _) => "nothing was changed".to_owned(),
@@ -136,6 +134,17 @@ pub(crate) async fn run(session: &Session, Command::S3(arguments): Command) -> a
         )
     });
     Ok(if counts.failed == 0 && (is_settled || is_dry) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// The reply of `import s3`.
+#[derive(Serialize)]
+struct ImportJson<'a> {
+    #[serde(flatten)]
+    counts: &'a Counts,
+    complete: bool,
+    dry_run: bool,
+    /// The depth of the last comparison.
+    compared: &'static str,
 }
 
 /// Checks both sides, and changes nothing.
