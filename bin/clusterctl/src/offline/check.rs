@@ -4,12 +4,13 @@ use std::path::PathBuf;
 
 use env::{AlignedBuf, Disk, DiskFile, Read};
 use futures_util::{StreamExt, stream};
-use serde_json::{Value, json};
+use proto::DiskUuid;
+use serde::Serialize;
 use store::superblock::Superblock;
 use store::{HEADER_BYTES, ShardStat, StoreError};
 
 use super::PRIORITY;
-use super::disks::{OfflineDisk, Unusable, complain, open_all};
+use super::disks::{OfflineDisk, Unusable, UnusableJson, complain, open_all};
 use crate::shared::output;
 use crate::shared::output::{count, size, table};
 use crate::shared::progress::{bar, counter};
@@ -188,23 +189,56 @@ async fn read_superblock(disk: &OfflineDisk, name: &str) -> Result<(), String> {
     }
 }
 
-fn to_json(checked: &[Checked<'_>], unusable: &[Unusable], is_whole: bool) -> Value {
-    let damage = |damage: &Damage| {
-        json!({
-            "file": damage.file, "offset": damage.offset, "bytes": damage.bytes, "shard": damage.shard,
-            "problem": damage.problem, "torn_end": damage.is_torn_end,
-        })
+fn to_json(checked: &[Checked<'_>], unusable: &[Unusable], is_whole: bool) -> CheckJson {
+    let damage = |damage: &Damage| DamageJson {
+        file: damage.file.clone(),
+        offset: damage.offset,
+        bytes: damage.bytes,
+        shard: damage.shard.clone(),
+        problem: damage.problem.clone(),
+        torn_end: damage.is_torn_end,
     };
-    let disk = |checked: &Checked<'_>| {
-        json!({
-            "path": checked.disk.path, "disk": checked.disk.store.superblock().uuid,
-            "segments": checked.disk.store.segments(), "shards": checked.shards, "bytes": checked.bytes,
-            "damage": checked.damage.iter().map(damage).collect::<Vec<_>>(),
-        })
+    let disk = |checked: &Checked<'_>| DiskJson {
+        path: checked.disk.path.clone(),
+        disk: checked.disk.store.superblock().uuid,
+        segments: checked.disk.store.segments(),
+        shards: checked.shards,
+        bytes: checked.bytes,
+        damage: checked.damage.iter().map(damage).collect(),
     };
-    json!({
-        "whole": is_whole,
-        "disks": checked.iter().map(disk).collect::<Vec<_>>(),
-        "unusable": unusable.iter().map(Unusable::to_json).collect::<Vec<_>>(),
-    })
+    CheckJson {
+        whole: is_whole,
+        disks: checked.iter().map(disk).collect(),
+        unusable: unusable.iter().map(Unusable::to_json).collect(),
+    }
+}
+
+/// The reply of `offline check`.
+#[derive(Serialize)]
+struct CheckJson {
+    whole: bool,
+    disks: Vec<DiskJson>,
+    unusable: Vec<UnusableJson>,
+}
+
+/// The result for one disk.
+#[derive(Serialize)]
+struct DiskJson {
+    path: PathBuf,
+    disk: DiskUuid,
+    segments: usize,
+    shards: u64,
+    bytes: u64,
+    damage: Vec<DamageJson>,
+}
+
+/// A damaged place.
+#[derive(Serialize)]
+struct DamageJson {
+    file: String,
+    offset: u64,
+    bytes: u64,
+    shard: Option<String>,
+    problem: String,
+    torn_end: bool,
 }

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::bail;
 use env::{Disks, FileName, StorageErrorKind};
 use os::disk::{OsDisk, OsDisks};
-use proto::GroupId;
-use serde_json::{Value, json};
+use proto::{ClusterId, DiskUuid, GroupId};
+use serde::Serialize;
 use store::ShardStat;
 use store::offline::{self, OfflineReader};
 
@@ -101,13 +101,18 @@ impl OfflineDisk {
     }
 
     /// The identity of the disk as JSON.
-    pub(super) async fn to_json(&self) -> Value {
+    pub(super) async fn to_json(&self) -> DiskJson {
         let (superblock, report) = (self.store.superblock(), self.store.report().await);
-        json!({
-            "path": self.path, "disk": superblock.uuid, "cluster": superblock.cluster,
-            "formatted_ms": superblock.created.as_millis(), "segment_bytes": superblock.segment_bytes,
-            "segments": self.store.segments(), "shards": report.shards, "bytes": report.used_bytes,
-        })
+        DiskJson {
+            path: self.path.clone(),
+            disk: superblock.uuid,
+            cluster: superblock.cluster,
+            formatted_ms: superblock.created.as_millis(),
+            segment_bytes: superblock.segment_bytes,
+            segments: self.store.segments(),
+            shards: report.shards,
+            bytes: report.used_bytes,
+        }
     }
 
     /// The path of a file of the disk, as text.
@@ -116,10 +121,30 @@ impl OfflineDisk {
     }
 }
 
+/// A disk, as its superblock and its log describe it.
+#[derive(Serialize)]
+pub(super) struct DiskJson {
+    path: PathBuf,
+    disk: DiskUuid,
+    cluster: ClusterId,
+    formatted_ms: u64,
+    segment_bytes: u64,
+    segments: usize,
+    shards: u64,
+    bytes: u64,
+}
+
 impl Unusable {
-    pub(super) fn to_json(&self) -> Value {
-        json!({ "path": self.path.display().to_string(), "problem": self.problem })
+    pub(super) fn to_json(&self) -> UnusableJson {
+        UnusableJson { path: self.path.display().to_string(), problem: self.problem.clone() }
     }
+}
+
+/// A directory that cannot be used as a disk.
+#[derive(Serialize)]
+pub(super) struct UnusableJson {
+    path: String,
+    problem: String,
 }
 
 /// Prints the directories that cannot be used.

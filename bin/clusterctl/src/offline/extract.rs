@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
-use proto::{ObjectHint, ShardName, printable};
-use serde_json::{Value, json};
+use proto::{ExtentId, ObjectHint, ShardName, printable};
+use serde::Serialize;
 use store::{ShardStat, StoreError};
 
 use super::disks::{OfflineDisk, open};
@@ -57,9 +57,12 @@ async fn extract_one(
         bail!("{} exists: specify a different file", to.display());
     }
     let hint = ObjectHint::decode(read.hint).ok();
-    let value = json!({
-        "shard": name.to_string(), "bytes": read.shard_bytes, "file": to.display().to_string(), "object": hint.as_ref().map(hint_json),
-    });
+    let value = OneShardJson {
+        shard: name.to_string(),
+        bytes: read.shard_bytes,
+        file: to.display().to_string(),
+        object: hint.as_ref().map(hint_json),
+    };
     session.format.print(&value, || {
         let copied = format!("copied {name}, {}, into {}", size(read.shard_bytes.into()), to.display());
         match &hint {
@@ -68,6 +71,15 @@ async fn extract_one(
         }
     });
     Ok(true)
+}
+
+/// The reply for one shard.
+#[derive(Serialize)]
+struct OneShardJson {
+    shard: String,
+    bytes: u32,
+    file: String,
+    object: Option<HintJson>,
 }
 
 async fn extract_all(session: &Session, disk: &OfflineDisk, to: &Path) -> anyhow::Result<bool> {
@@ -89,12 +101,17 @@ async fn extract_all(session: &Session, disk: &OfflineDisk, to: &Path) -> anyhow
     })
     .await?;
     bar.finish_and_clear();
-    let problem =
-        |(name, problem): &(ShardName, String)| json!({ "shard": name.to_string(), "problem": problem });
-    let value = json!({
-        "shards": copied, "bytes": bytes, "directory": to.display().to_string(), "existed": existed,
-        "damaged": damaged.iter().map(problem).collect::<Vec<_>>(),
-    });
+    let problem = |(name, problem): &(ShardName, String)| DamagedJson {
+        shard: name.to_string(),
+        problem: problem.clone(),
+    };
+    let value = AllShardsJson {
+        shards: copied,
+        bytes,
+        directory: to.display().to_string(),
+        existed,
+        damaged: damaged.iter().map(problem).collect(),
+    };
     session.format.print(&value, || {
         let total = format!("copied {}, {}, into {}", count(copied, "shard"), size(bytes), to.display());
         let there = (existed > 0).then(|| format!("{} existed and were not changed", count(existed, "file")));
@@ -102,6 +119,23 @@ async fn extract_all(session: &Session, disk: &OfflineDisk, to: &Path) -> anyhow
         [total].into_iter().chain(there).chain(bad).collect::<Vec<_>>().join("\n")
     });
     Ok(damaged.is_empty())
+}
+
+/// The reply with `--all`.
+#[derive(Serialize)]
+struct AllShardsJson {
+    shards: u64,
+    bytes: u64,
+    directory: String,
+    existed: u64,
+    damaged: Vec<DamagedJson>,
+}
+
+/// A shard that was not copied.
+#[derive(Serialize)]
+struct DamagedJson {
+    shard: String,
+    problem: String,
 }
 
 /// The file name of a shard with `--all`: the name of the shard without slashes.
@@ -117,12 +151,40 @@ fn of_object(hint: &ObjectHint) -> String {
     )
 }
 
-fn hint_json(hint: &ObjectHint) -> Value {
-    json!({
-        "tenant": hint.tenant.as_str(), "bucket": hint.bucket.as_str(), "key": hint.key.as_str(),
-        "put": hint.put, "begun_ms": hint.put.granted().as_millis(), "extent": hint.extent,
-        "extent_offset": hint.extent_offset, "stripe_bytes": hint.stripe_bytes,
-        "object_bytes": hint.object_bytes, "k": hint.k, "m": hint.m, "shard_bytes": hint.shard_bytes,
-        "matrix": hint.matrix, "tenant_created_ms": Some(hint.tenant_created_ms).filter(|ms| *ms > 0),
-    })
+fn hint_json(hint: &ObjectHint) -> HintJson {
+    HintJson {
+        tenant: hint.tenant.as_str().to_owned(),
+        bucket: hint.bucket.as_str().to_owned(),
+        key: hint.key.as_str().to_owned(),
+        put: hint.put,
+        begun_ms: hint.put.granted().as_millis(),
+        extent: hint.extent,
+        extent_offset: hint.extent_offset,
+        stripe_bytes: hint.stripe_bytes,
+        object_bytes: hint.object_bytes,
+        k: hint.k,
+        m: hint.m,
+        shard_bytes: hint.shard_bytes,
+        matrix: hint.matrix,
+        tenant_created_ms: Some(hint.tenant_created_ms).filter(|ms| *ms > 0),
+    }
+}
+
+/// The object that the hint of a shard names.
+#[derive(Serialize)]
+struct HintJson {
+    tenant: String,
+    bucket: String,
+    key: String,
+    put: ExtentId,
+    begun_ms: u64,
+    extent: u32,
+    extent_offset: u64,
+    stripe_bytes: u32,
+    object_bytes: Option<u64>,
+    k: u32,
+    m: u32,
+    shard_bytes: u32,
+    matrix: u32,
+    tenant_created_ms: Option<u64>,
 }

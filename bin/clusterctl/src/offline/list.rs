@@ -3,12 +3,12 @@
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use proto::GroupId;
-use serde_json::json;
+use proto::{Epoch, ExtentId, GroupId, SlotIndex, StripeIndex};
+use serde::Serialize;
 use store::ShardStat;
 
 use super::disks::{OfflineDisk, Unusable, complain, open_all};
-use crate::shared::output::{Format, PagedTable, count, size};
+use crate::shared::output::{Format, PagedTable, count, size, sorted_json};
 use crate::shared::session::Session;
 
 /// The columns of the table of shards, with widths that fit nearly all values.
@@ -103,23 +103,30 @@ async fn print_json(
         print_disk(out, disk, group).await?;
     }
     let problems: Vec<_> = unusable.iter().map(Unusable::to_json).collect();
-    writeln!(out, "],\n\"unusable\": {}}}", json!(problems))?;
+    writeln!(out, "],\n\"unusable\": {}}}", sorted_json(&problems))?;
     Ok(out.flush()?)
 }
 
 async fn print_disk(out: &mut impl Write, disk: &OfflineDisk, group: Option<GroupId>) -> anyhow::Result<()> {
-    write!(out, "{{\"about\": {},\n\"shards\": [", disk.to_json().await)?;
+    write!(out, "{{\"about\": {},\n\"shards\": [", sorted_json(&disk.to_json().await))?;
     let mut is_first = true;
     disk.for_each_page(group, async |page: Vec<ShardStat>| {
         for stat in page {
             let Some(place) = disk.store.place(stat.name)? else { continue };
             let name = stat.name;
-            let shard = json!({
-                "shard": name.to_string(), "group": name.group, "extent": name.extent, "stripe": name.stripe,
-                "slot": name.slot, "bytes": stat.shard_bytes, "epoch": stat.epoch,
-                "segment": place.file.as_str(), "offset": place.offset, "record_bytes": place.bytes,
-            });
-            write!(out, "{}{shard}", if is_first { "\n" } else { ",\n" })?;
+            let shard = ShardJson {
+                shard: name.to_string(),
+                group: name.group,
+                extent: name.extent,
+                stripe: name.stripe,
+                slot: name.slot,
+                bytes: stat.shard_bytes,
+                epoch: stat.epoch,
+                segment: place.file.as_str().to_owned(),
+                offset: place.offset,
+                record_bytes: place.bytes,
+            };
+            write!(out, "{}{}", if is_first { "\n" } else { ",\n" }, sorted_json(&shard))?;
             is_first = false;
         }
         Ok(())
@@ -127,4 +134,19 @@ async fn print_disk(out: &mut impl Write, disk: &OfflineDisk, group: Option<Grou
     .await?;
     write!(out, "]}}")?;
     Ok(())
+}
+
+/// A shard, and its place in the log.
+#[derive(Serialize)]
+struct ShardJson {
+    shard: String,
+    group: GroupId,
+    extent: ExtentId,
+    stripe: StripeIndex,
+    slot: SlotIndex,
+    bytes: u32,
+    epoch: Epoch,
+    segment: String,
+    offset: u64,
+    record_bytes: u64,
 }

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use backup::salvage::inventory::Inventory;
 use backup::salvage::plan::{End, Filter, Missing, Object, Plan};
 use proto::limits::INLINE_BYTES_MAX;
-use proto::{ByteSize, ClusterId, ExtentId, printable};
-use serde_json::{Value, json};
+use proto::{ByteSize, ClusterId, ExtentId, GroupId, StripeIndex, printable};
+use serde::Serialize;
 
 use super::write::Fate;
-use crate::offline::disks::{OfflineDisk, Unusable};
+use crate::offline::disks::{OfflineDisk, Unusable, UnusableJson};
 use crate::shared::output::{Format, count, size, table};
 
 /// The most missing parts that the text names for a lost version.
@@ -192,19 +192,39 @@ impl Report {
         notes
     }
 
-    fn to_json(&self) -> Value {
-        json!({
-            "cluster": self.cluster, "disks": self.disks, "dry_run": self.is_dry, "to": self.to.as_ref().map(|to| to.display().to_string()),
-            "whole": self.is_whole(),
-            "unusable": self.unusable.iter().map(Unusable::to_json).collect::<Vec<_>>(),
-            "saved": self.saved.iter().map(Saved::to_json).collect::<Vec<_>>(),
-            "lost": self.lost.iter().map(Lost::to_json).collect::<Vec<_>>(),
-            "stripes_without_hint": self.nameless,
-            "shards_unreadable": self.unreadable,
-            "stripes_refused": self.refused,
-            "inline_bytes_max": INLINE_BYTES_MAX,
-        })
+    fn to_json(&self) -> ReportJson {
+        ReportJson {
+            cluster: self.cluster,
+            disks: self.disks,
+            dry_run: self.is_dry,
+            to: self.to.as_ref().map(|to| to.display().to_string()),
+            whole: self.is_whole(),
+            unusable: self.unusable.iter().map(Unusable::to_json).collect(),
+            saved: self.saved.iter().map(Saved::to_json).collect(),
+            lost: self.lost.iter().map(Lost::to_json).collect(),
+            stripes_without_hint: self.nameless,
+            shards_unreadable: self.unreadable,
+            stripes_refused: self.refused.clone(),
+            inline_bytes_max: INLINE_BYTES_MAX,
+        }
     }
+}
+
+/// The reply of `offline salvage`.
+#[derive(Serialize)]
+struct ReportJson {
+    cluster: Option<ClusterId>,
+    disks: usize,
+    dry_run: bool,
+    to: Option<String>,
+    whole: bool,
+    unusable: Vec<UnusableJson>,
+    saved: Vec<SavedJson>,
+    lost: Vec<LostJson>,
+    stripes_without_hint: u64,
+    shards_unreadable: u64,
+    stripes_refused: BTreeMap<String, u64>,
+    inline_bytes_max: usize,
 }
 
 fn filter_text(filter: &Filter) -> Option<String> {
@@ -229,14 +249,36 @@ impl Saved {
         vec![self.object.join("/"), put, self.bytes.to_string(), end_name(self.end).to_owned(), file]
     }
 
-    fn to_json(&self) -> Value {
+    fn to_json(&self) -> SavedJson {
         let [tenant, bucket, key] = &self.object;
-        json!({
-            "tenant": tenant, "bucket": bucket, "key": key, "put": self.put,
-            "begun_ms": self.put.granted().as_millis(), "bytes": self.bytes, "end": end_name(self.end),
-            "best": self.is_best, "file": self.file.as_ref().map(|file| file.display().to_string()), "was_there": self.is_same,
-        })
+        SavedJson {
+            tenant: tenant.clone(),
+            bucket: bucket.clone(),
+            key: key.clone(),
+            put: self.put,
+            begun_ms: self.put.granted().as_millis(),
+            bytes: self.bytes,
+            end: end_name(self.end),
+            best: self.is_best,
+            file: self.file.as_ref().map(|file| file.display().to_string()),
+            was_there: self.is_same,
+        }
     }
+}
+
+/// A version that is saved, or that a dry run could save.
+#[derive(Serialize)]
+struct SavedJson {
+    tenant: String,
+    bucket: String,
+    key: String,
+    put: ExtentId,
+    begun_ms: u64,
+    bytes: u64,
+    end: &'static str,
+    best: bool,
+    file: Option<String>,
+    was_there: bool,
 }
 
 impl Lost {
@@ -255,18 +297,38 @@ impl Lost {
         vec![self.object.join("/"), self.put.granted().to_string(), why]
     }
 
-    fn to_json(&self) -> Value {
+    fn to_json(&self) -> LostJson {
         let [tenant, bucket, key] = &self.object;
         let (missing, problem): (Vec<_>, _) = match &self.why {
             Why::Missing(missing) => (missing.iter().map(missing_json).collect(), None),
             Why::Other(problem) => (Vec::new(), Some(problem)),
         };
-        json!({
-            "tenant": tenant, "bucket": bucket, "key": key, "put": self.put,
-            "begun_ms": self.put.granted().as_millis(), "bytes": self.bytes, "superseded": self.is_superseded,
-            "missing": missing, "problem": problem,
-        })
+        LostJson {
+            tenant: tenant.clone(),
+            bucket: bucket.clone(),
+            key: key.clone(),
+            put: self.put,
+            begun_ms: self.put.granted().as_millis(),
+            bytes: self.bytes,
+            superseded: self.is_superseded,
+            missing,
+            problem: problem.cloned(),
+        }
     }
+}
+
+/// A version that is not saved.
+#[derive(Serialize)]
+struct LostJson {
+    tenant: String,
+    bucket: String,
+    key: String,
+    put: ExtentId,
+    begun_ms: u64,
+    bytes: u64,
+    superseded: bool,
+    missing: Vec<MissingJson>,
+    problem: Option<String>,
 }
 
 fn end_name(end: End) -> &'static str {
@@ -277,12 +339,40 @@ fn end_name(end: End) -> &'static str {
     }
 }
 
-fn missing_json(missing: &Missing) -> Value {
+fn missing_json(missing: &Missing) -> MissingJson {
     match missing {
-        Missing::Shards { offset, bytes, stripe, found, needed } => json!({
-            "from": offset, "to": offset + u64::from(*bytes), "group": stripe.group, "extent": stripe.extent,
-            "stripe": stripe.stripe, "shards": found, "needed": needed,
-        }),
-        Missing::Bytes { from, to } => json!({ "from": from, "to": to, "shards": 0 }),
+        Missing::Shards { offset, bytes, stripe, found, needed } => MissingJson {
+            from: *offset,
+            to: offset + u64::from(*bytes),
+            shards: *found,
+            stripe: Some(StripeJson {
+                group: stripe.group,
+                extent: stripe.extent,
+                stripe: stripe.stripe,
+                needed: *needed,
+            }),
+        },
+        Missing::Bytes { from, to } => MissingJson { from: *from, to: *to, shards: 0, stripe: None },
     }
+}
+
+/// The bytes that a version lacks.
+#[derive(Serialize)]
+struct MissingJson {
+    from: u64,
+    to: u64,
+    /// The number of shards that were found.
+    shards: usize,
+    /// Without any shard, the stripe is not known.
+    #[serde(flatten)]
+    stripe: Option<StripeJson>,
+}
+
+/// A stripe with too few shards.
+#[derive(Serialize)]
+struct StripeJson {
+    group: GroupId,
+    extent: ExtentId,
+    stripe: StripeIndex,
+    needed: usize,
 }
