@@ -1,9 +1,11 @@
 //! `clusterctl bucket expiry`: shows and removes the expiry rules of a bucket.
 
+use std::collections::BTreeMap;
+
 use anyhow::ensure;
 use proto::text::quoted;
 use proto::{BucketName, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::bucket_settings::{effect, selection};
 use crate::shared::output::{count, table};
@@ -40,9 +42,9 @@ pub(crate) async fn run(session: &Session, arguments: &ExpiryArguments) -> anyho
         let expiry = Some(wire::ExpiryRules { rules: rules.clone() });
         bucket.set(wire::SetBucket { expiry, ..Default::default() }).await?;
     }
-    let list = |rules: &[wire::ExpiryRule]| rules.iter().map(rule_json).collect::<Value>();
+    let list = |rules: &[wire::ExpiryRule]| rules.iter().map(rule_json).collect();
     session.format.print(
-        &json!({ "bucket": name.as_str(), "rules": list(&rules), "removed": list(&removed) }),
+        &ExpiryJson { bucket: name.as_str().to_owned(), rules: list(&rules), removed: list(&removed) },
         || {
             let row = |rule: &wire::ExpiryRule| vec![rule.id.clone(), selection(rule), effect(rule)];
             let left = match rules[..] {
@@ -59,12 +61,45 @@ pub(crate) async fn run(session: &Session, arguments: &ExpiryArguments) -> anyho
     Ok(())
 }
 
-fn rule_json(rule: &wire::ExpiryRule) -> Value {
+/// The reply of `bucket expiry`.
+#[derive(Serialize)]
+struct ExpiryJson {
+    bucket: String,
+    rules: Vec<RuleJson>,
+    removed: Vec<RuleJson>,
+}
+
+fn rule_json(rule: &wire::ExpiryRule) -> RuleJson {
     let given = |ms: u64| (ms != 0).then_some(ms);
-    json!({
-        "id": rule.id, "enabled": !rule.is_off, "prefix": String::from_utf8_lossy(&rule.prefix), "tags": rule.tags,
-        "larger_than": rule.larger_than, "smaller_than": rule.smaller_than, "after_ms": given(rule.after_ms),
-        "from_ms": given(rule.from_ms), "markers": rule.markers, "older_after_ms": given(rule.older_after_ms),
-        "older_kept": rule.older_kept, "uploads_after_ms": given(rule.uploads_after_ms),
-    })
+    RuleJson {
+        id: rule.id.clone(),
+        enabled: !rule.is_off,
+        prefix: String::from_utf8_lossy(&rule.prefix).into_owned(),
+        tags: rule.tags.clone(),
+        larger_than: rule.larger_than,
+        smaller_than: rule.smaller_than,
+        after_ms: given(rule.after_ms),
+        from_ms: given(rule.from_ms),
+        markers: rule.markers,
+        older_after_ms: given(rule.older_after_ms),
+        older_kept: rule.older_kept,
+        uploads_after_ms: given(rule.uploads_after_ms),
+    }
+}
+
+/// An expiry rule.
+#[derive(Serialize)]
+struct RuleJson {
+    id: String,
+    enabled: bool,
+    prefix: String,
+    tags: BTreeMap<String, String>,
+    larger_than: Option<u64>,
+    smaller_than: Option<u64>,
+    after_ms: Option<u64>,
+    from_ms: Option<u64>,
+    markers: bool,
+    older_after_ms: Option<u64>,
+    older_kept: u32,
+    uploads_after_ms: Option<u64>,
 }

@@ -6,10 +6,10 @@ mod public;
 use clap::Subcommand;
 use proto::wire::change_request::Change;
 use proto::{BucketName, ProfileName, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::approval::remove_empty;
-use crate::shared::exposure;
+use crate::shared::exposure::{self, PublicJson};
 use crate::shared::output::{size, table, time};
 use crate::shared::quota::{Limits, tell_quota};
 use crate::shared::session::Session;
@@ -92,10 +92,17 @@ async fn set_bucket_profile(
 ) -> anyhow::Result<()> {
     let tenant = session.tenant().await?;
     session.admin().await?.set_bucket_profile(tenant.name(), name, profile).await?;
-    session.format.print(&json!({ "name": name.as_str(), "profile": profile.as_str() }), || {
+    session.format.print(&ProfileSetJson { name: name.as_str().to_owned(), profile: profile.as_str().to_owned() }, || {
         format!("new objects of bucket {name} get profile {profile}; stored objects keep theirs until `clusterctl recode`")
     });
     Ok(())
+}
+
+/// The reply of `bucket set`.
+#[derive(Serialize)]
+struct ProfileSetJson {
+    name: String,
+    profile: String,
 }
 
 /// Prints the tenant's buckets.
@@ -119,11 +126,28 @@ async fn list_buckets(session: &Session) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn bucket_json(b: &wire::Bucket) -> Value {
-    json!({
-        "id": b.id, "name": b.name, "profile": b.profile, "objects": b.objects, "bytes": b.bytes, "created_ms": b.created_ms,
-        "public": exposure::to_json(b),
-    })
+fn bucket_json(b: &wire::Bucket) -> BucketJson {
+    BucketJson {
+        id: b.id,
+        name: b.name.clone(),
+        profile: b.profile.clone(),
+        objects: b.objects,
+        bytes: b.bytes,
+        created_ms: b.created_ms,
+        public: exposure::to_json(b),
+    }
+}
+
+/// A bucket, for `bucket create` and `bucket ls`.
+#[derive(Serialize)]
+struct BucketJson {
+    id: u32,
+    name: String,
+    profile: String,
+    objects: u64,
+    bytes: u64,
+    created_ms: u64,
+    public: PublicJson,
 }
 
 /// Removes an empty bucket, or a bucket with all its objects.
@@ -148,10 +172,17 @@ async fn remove_bucket(session: &Session, name: &BucketName, deletion: &Deletion
         &format!("bucket rm {name}"),
     )
     .await?;
-    session
-        .format
-        .print(&json!({ "bucket": name.as_str(), "removed": true }), || format!("bucket {name} is removed"));
+    session.format.print(&RemovedJson { bucket: name.as_str().to_owned(), removed: true }, || {
+        format!("bucket {name} is removed")
+    });
     Ok(())
+}
+
+/// The reply of `bucket rm` for an empty bucket.
+#[derive(Serialize)]
+struct RemovedJson {
+    bucket: String,
+    removed: bool,
 }
 
 /// Sets the quota of a bucket.

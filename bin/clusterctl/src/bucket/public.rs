@@ -3,9 +3,9 @@
 use anyhow::ensure;
 use proto::public::SEPARATOR;
 use proto::{BucketName, wire};
-use serde_json::json;
+use serde::Serialize;
 
-use crate::shared::exposure::to_json;
+use crate::shared::exposure::{PublicJson, to_json};
 use crate::shared::output::labelled;
 use crate::shared::session::Session;
 
@@ -43,13 +43,25 @@ pub(crate) async fn run(
         names.push(format!("{}{SEPARATOR}{name}", tenant.name()));
         names.extend(has_short_name(&settings).then(|| name.to_string()));
     }
-    let value = json!({ "bucket": name.as_str(), "public": to_json(&settings), "public_names": names });
+    let value = PublicationJson {
+        bucket: name.as_str().to_owned(),
+        public: to_json(&settings),
+        public_names: names.clone(),
+    };
     session.format.print(&value, || to_text(&settings, &names));
     ensure!(
         !withdraw || !settings.is_public(),
         "the bucket is still public: remove it from the setting `public` of each gateway, and restart them"
     );
     Ok(())
+}
+
+/// The reply of `bucket public`.
+#[derive(Serialize)]
+struct PublicationJson {
+    bucket: String,
+    public: PublicJson,
+    public_names: Vec<String>,
 }
 
 fn has_short_name(bucket: &wire::Bucket) -> bool {

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use proto::wire::change_request::Change;
 use proto::{MetaId, check_address, wire};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::shared::approval;
 use crate::shared::output::{table, view};
@@ -82,10 +82,16 @@ fn parse_member(text: &str) -> Result<wire::Member, String> {
 /// When the cluster exists already, or not all members answer.
 async fn bootstrap(session: &Session, members: Vec<wire::Member>) -> anyhow::Result<()> {
     let id = session.admin().await?.bootstrap(members).await?;
-    session.format.print(&json!({ "cluster_id": id.to_string() }), || {
+    session.format.print(&BootstrapJson { cluster_id: id.to_string() }, || {
         format!("created cluster {id}\nnext: start the storage nodes, then clusterctl profile create")
     });
     Ok(())
+}
+
+/// The reply of `meta bootstrap`.
+#[derive(Serialize)]
+struct BootstrapJson {
+    cluster_id: String,
 }
 
 /// Prints the metadata servers.
@@ -97,12 +103,14 @@ async fn list_members(session: &Session) -> anyhow::Result<()> {
     let status = session.admin().await?.status().await?;
     let members: Vec<(wire::Member, &wire::MemberStatus)> =
         status.members.iter().filter_map(|status| Some((status.member.clone()?, status))).collect();
-    let to_json = |(member, status): &(wire::Member, &wire::MemberStatus)| {
-        json!({
-            "id": member.id, "address": member.address, "voter": member.voter, "leader": status.is_leader,
-            "matched_index": status.matched_index, "answered_ms_ago": status.answered_ms_ago,
-            "rack": Some(&status.rack).filter(|rack| !rack.is_empty()),
-        })
+    let to_json = |(member, status): &(wire::Member, &wire::MemberStatus)| MemberJson {
+        id: member.id,
+        address: member.address.clone(),
+        voter: member.voter,
+        leader: status.is_leader,
+        matched_index: status.matched_index,
+        answered_ms_ago: status.answered_ms_ago,
+        rack: Some(status.rack.clone()).filter(|rack| !rack.is_empty()),
     };
     session.format.print(&members.iter().map(to_json).collect::<Vec<_>>(), || {
         let row = |(member, status): &(wire::Member, &wire::MemberStatus)| {
@@ -129,6 +137,18 @@ async fn list_members(session: &Session) -> anyhow::Result<()> {
         view(&status, &table)
     });
     Ok(())
+}
+
+/// A metadata server.
+#[derive(Serialize)]
+struct MemberJson {
+    id: u64,
+    address: String,
+    voter: bool,
+    leader: bool,
+    matched_index: u64,
+    answered_ms_ago: Option<u64>,
+    rack: Option<String>,
 }
 
 #[cfg(test)]

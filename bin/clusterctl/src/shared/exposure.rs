@@ -1,16 +1,30 @@
 //! The public part of a bucket, for listings and for the warnings of plans.
 
 use proto::wire;
-use serde_json::{Value, json};
+use serde::Serialize;
 
-pub(crate) fn to_json(bucket: &wire::Bucket) -> Value {
+pub(crate) fn to_json(bucket: &wire::Bucket) -> PublicJson {
     let exposure = bucket.exposure();
-    let texts =
-        |prefixes: &[bytes::Bytes]| Value::from_iter(prefixes.iter().map(|it| String::from_utf8_lossy(it)));
-    json!({
-        "allowed": bucket.allows_public, "read_prefixes": texts(&exposure.read_prefixes),
-        "list_prefixes": texts(&exposure.list_prefixes), "by_acl": exposure.by_acl, "by_gateway": bucket.is_open_at_gateway,
-    })
+    let texts = |prefixes: &[bytes::Bytes]| {
+        Vec::from_iter(prefixes.iter().map(|it| String::from_utf8_lossy(it).into_owned()))
+    };
+    PublicJson {
+        allowed: bucket.allows_public,
+        read_prefixes: texts(&exposure.read_prefixes),
+        list_prefixes: texts(&exposure.list_prefixes),
+        by_acl: exposure.by_acl,
+        by_gateway: bucket.is_open_at_gateway,
+    }
+}
+
+/// The permission to publish a bucket, and its public part.
+#[derive(Serialize)]
+pub(crate) struct PublicJson {
+    allowed: bool,
+    read_prefixes: Vec<String>,
+    list_prefixes: Vec<String>,
+    by_acl: bool,
+    by_gateway: bool,
 }
 
 /// The line of a plan for a bucket of which something is public.

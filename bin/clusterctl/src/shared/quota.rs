@@ -3,7 +3,7 @@
 use proto::limits::NO_QUOTA;
 use proto::units::Count;
 use proto::{TypedSize, wire};
-use serde_json::json;
+use serde::Serialize;
 
 use super::arguments::Limit;
 use super::session::Session;
@@ -31,7 +31,7 @@ impl From<Limits> for wire::Quota {
 
 pub(crate) fn tell_quota(session: &Session, of: &str, quota: Option<wire::Quota>, typed: Limits) {
     let quota = quota.unwrap_or_default();
-    session.format.print(&json!({ "quota_bytes": quota.bytes, "quota_objects": quota.objects }), || {
+    session.format.print(&QuotaJson { quota_bytes: quota.bytes, quota_objects: quota.objects }, || {
         let typed =
             typed.bytes.and_then(|Limit(typed)| typed).filter(|typed| Some(typed.size().0) == quota.bytes);
         let bytes = typed.or(quota.bytes.map(TypedSize::of_limit)).map(|size| format!("{size} at most"));
@@ -39,4 +39,11 @@ pub(crate) fn tell_quota(session: &Session, of: &str, quota: Option<wire::Quota>
         let limits: Vec<String> = bytes.into_iter().chain(objects).collect();
         if limits.is_empty() { format!("{of} has no quota") } else { format!("{of}: {}", limits.join(", ")) }
     });
+}
+
+/// The quota after the change.
+#[derive(Serialize)]
+struct QuotaJson {
+    quota_bytes: Option<u64>,
+    quota_objects: Option<u64>,
 }

@@ -1,26 +1,56 @@
 //! Shows the commands that `--before-entry` discards.
 
+use std::collections::BTreeMap;
+
 use meta::raft::Discarded;
 use meta::state::Subject;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::output::{count, table};
 
 /// The most commands in the text.
 const ROWS_MAX: usize = 20;
 
-pub(super) fn json(discarded: &Discarded) -> Value {
-    let command = |(entry, subject): &(u64, Subject)| {
-        json!({
-            "entry": entry, "command": subject.command, "tenant": subject.tenant, "bucket": subject.bucket,
-            "key": subject.key, "more_keys": subject.more_keys,
-        })
+pub(super) fn to_json(discarded: &Discarded) -> DiscardedJson {
+    let command = |(entry, subject): &(u64, Subject)| CommandJson {
+        entry: *entry,
+        command: subject.command.clone(),
+        tenant: subject.tenant.clone(),
+        bucket: subject.bucket.clone(),
+        key: subject.key.clone(),
+        more_keys: subject.more_keys,
     };
-    json!({
-        "first_entry": discarded.first_index, "entries": discarded.entries, "commands": discarded.commands,
-        "listed": discarded.listed.iter().map(command).collect::<Value>(), "tenants": discarded.tenants,
-        "unreadable_rest": discarded.has_unreadable_rest,
-    })
+    DiscardedJson {
+        first_entry: discarded.first_index,
+        entries: discarded.entries,
+        commands: discarded.commands,
+        listed: discarded.listed.iter().map(command).collect(),
+        tenants: discarded.tenants.clone(),
+        unreadable_rest: discarded.has_unreadable_rest,
+    }
+}
+
+/// The discarded end of the log.
+#[derive(Serialize)]
+pub(super) struct DiscardedJson {
+    first_entry: u64,
+    entries: u64,
+    commands: u64,
+    listed: Vec<CommandJson>,
+    /// The number of commands of each tenant.
+    tenants: BTreeMap<String, u64>,
+    unreadable_rest: bool,
+}
+
+/// A discarded command.
+#[derive(Serialize)]
+struct CommandJson {
+    entry: u64,
+    command: String,
+    tenant: String,
+    bucket: String,
+    key: String,
+    more_keys: usize,
 }
 
 pub(super) fn text(discarded: &Discarded) -> String {

@@ -11,7 +11,7 @@ use meta::raft::Restore;
 use os::kv::OsKvs;
 use proto::text::hex;
 use proto::{MetaId, printable, wire};
-use serde_json::json;
+use serde::Serialize;
 use tempfile::TempDir;
 
 use super::place::Chain;
@@ -75,16 +75,29 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let files: Vec<String> = chain.names.iter().map(ToString::to_string).collect();
     let anchor = format!("{}:{}", totals.audit_newest, hex(&totals.audit_hash));
     let Evidence { census, objects_read, bytes_read, objects_gone, findings, .. } = &evidence;
-    let json = json!({
-        "passed": has_passed, "cluster_id": hex(&totals.cluster_id), "files": files, "time_ms": time_ms,
-        "restore_seconds": seconds, "objects": census.objects, "object_bytes": census.object_bytes,
-        "inline_objects": census.inline_objects, "extents": census.extents,
-        "references_verified": evidence.are_references_verified, "audit_anchor": anchor, "objects_read": objects_read,
-        "bytes_read": bytes_read, "objects_gone": objects_gone, "findings": findings,
-        "keys_opened": opens_keys, "tenant_keys": evidence.keys.tenant_keys, "access_keys": evidence.keys.access_keys,
-        "encrypted_versions": evidence.keys.encrypted, "erased_versions": evidence.keys.erased,
-        "objects_decrypted": evidence.objects_decrypted,
-    });
+    let json = DrillJson {
+        passed: has_passed,
+        cluster_id: hex(&totals.cluster_id),
+        files: files.clone(),
+        time_ms,
+        restore_seconds: seconds,
+        objects: census.objects,
+        object_bytes: census.object_bytes,
+        inline_objects: census.inline_objects,
+        extents: census.extents,
+        references_verified: evidence.are_references_verified,
+        audit_anchor: anchor.clone(),
+        objects_read: *objects_read,
+        bytes_read: *bytes_read,
+        objects_gone: *objects_gone,
+        findings: findings.clone(),
+        keys_opened: opens_keys,
+        tenant_keys: evidence.keys.tenant_keys,
+        access_keys: evidence.keys.access_keys,
+        encrypted_versions: evidence.keys.encrypted,
+        erased_versions: evidence.keys.erased,
+        objects_decrypted: evidence.objects_decrypted,
+    };
     session.format.print(&json, || {
         let restored = format!(
             "the state of {} in {seconds:.1} s, with the counters that the cluster had",
@@ -103,6 +116,32 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         )
     });
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// The reply of `meta drill`.
+#[derive(Serialize)]
+struct DrillJson {
+    passed: bool,
+    cluster_id: String,
+    files: Vec<String>,
+    time_ms: u64,
+    restore_seconds: f64,
+    objects: u64,
+    object_bytes: u64,
+    inline_objects: u64,
+    extents: u64,
+    references_verified: bool,
+    audit_anchor: String,
+    objects_read: u64,
+    bytes_read: u64,
+    objects_gone: u64,
+    findings: Vec<String>,
+    keys_opened: bool,
+    tenant_keys: u64,
+    access_keys: u64,
+    encrypted_versions: u64,
+    erased_versions: u64,
+    objects_decrypted: u64,
 }
 
 /// The wrapped tenant keys in the newest backup of a directory, or in the named one. This needs no cluster.

@@ -15,7 +15,7 @@ use backup::{BackupKey, Name, Writer};
 use os::rng::OsRng;
 use proto::time::Period;
 use proto::{ErrorCode, wire};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::shared::output::{count, note, size, time};
 use crate::shared::question::confirm_period;
@@ -111,13 +111,19 @@ impl KeyFile {
 
 fn make_key(session: &Session, file: &Path) -> anyhow::Result<()> {
     secret::create(file)?;
-    session.format.print(&json!({ "file": file }), || {
+    session.format.print(&KeyJson { file }, || {
         format!(
             "created {}: keep a copy outside the cluster, since no backup can be restored without it",
             file.display()
         )
     });
     Ok(())
+}
+
+/// The reply of `meta backup-key`.
+#[derive(Serialize)]
+struct KeyJson<'a> {
+    file: &'a Path,
 }
 
 async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
@@ -193,10 +199,16 @@ async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
         )?;
     }
     let (objects, is_full) = (head.totals.unwrap_or_default().objects, head.after_index == 0);
-    let json = json!({
-        "name": name.to_string(), "full": is_full, "index": head.index, "time_ms": head.time_ms, "objects": objects,
-        "bytes": bytes, "removed": removed, "broken_chain": broken,
-    });
+    let json = BackupJson {
+        name: name.to_string(),
+        full: is_full,
+        index: head.index,
+        time_ms: head.time_ms,
+        objects,
+        bytes,
+        removed,
+        broken_chain: broken,
+    };
     session.format.print(&json, || {
         format!(
             "stored {name}, {} in {:.1} s: the state of {}, with {}{}",
@@ -208,6 +220,21 @@ async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
         )
     });
     Ok(())
+}
+
+/// The reply of `meta backup`.
+#[derive(Serialize)]
+struct BackupJson {
+    name: String,
+    full: bool,
+    index: u64,
+    time_ms: u64,
+    objects: u64,
+    bytes: u64,
+    /// The number of old files that were removed.
+    removed: u64,
+    /// The reason why the earlier backups could not be continued.
+    broken_chain: Option<String>,
 }
 
 /// Stores a new backup, and returns its head and its size.

@@ -6,7 +6,7 @@ use std::path::Path;
 use backup::BackupKey;
 use env::Kvs;
 use meta::raft::Restore;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::drill::keys_so_far;
 use super::place::Chain;
@@ -53,8 +53,23 @@ impl Removals {
         lines
     }
 
-    pub(super) fn json(&self) -> Value {
-        let tenants = self.tenants.iter().map(|(name, ms)| json!({ "tenant": name, "removed_ms": ms }));
-        json!({ "tenants": Vec::from_iter(tenants), "problem": self.problem })
+    pub(super) fn to_json(&self) -> RemovalsJson {
+        let tenants =
+            self.tenants.iter().map(|(name, ms)| RemovedTenantJson { tenant: name.clone(), removed_ms: *ms });
+        RemovalsJson { tenants: Vec::from_iter(tenants), problem: self.problem.clone() }
     }
+}
+
+/// The removals that a restored state lacks.
+#[derive(Serialize)]
+pub(super) struct RemovalsJson {
+    tenants: Vec<RemovedTenantJson>,
+    problem: Option<String>,
+}
+
+/// A removed tenant whose data returns.
+#[derive(Serialize)]
+struct RemovedTenantJson {
+    tenant: String,
+    removed_ms: u64,
 }

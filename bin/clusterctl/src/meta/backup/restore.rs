@@ -16,18 +16,19 @@ use os::file::directory_of;
 use os::kv::OsKvs;
 use os::{CredentialPaths, Host, HostOptions};
 use proto::text::hex;
-use proto::{ClusterId, MetaId, wire};
-use serde::Deserialize;
-use serde_json::json;
+use proto::{ClusterId, MetaId, NodeId, wire};
+use serde::{Deserialize, Serialize};
 
+use super::discarded::DiscardedJson;
 use super::place::Chain;
-use super::removals::Removals;
+use super::removals::{Removals, RemovalsJson};
 use super::{KeyFile, discarded};
 use crate::meta::parse_member;
+use crate::shared::exposure::{self, PublicJson};
 use crate::shared::output::{Format, count, line, size, time};
+use crate::shared::progress;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
-use crate::shared::{exposure, progress};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct FromBackup {
@@ -200,16 +201,27 @@ impl Server {
             ask(session, self.yes, "discard these changes, and continue from this state?", "add --yes")?;
             restore.finish(&self.members, host.clock().wall()).await?;
         }
-        let json = json!({
-            "cluster_id": hex(&totals.cluster_id), "time_ms": time_ms, "objects": totals.objects, "members": listed,
-            "extents_lost": losses.extents, "bytes_lost": losses.bytes, "map_changed": losses.has_map_changed,
-            "silent_nodes": losses.silent_nodes, "groups_unknown": losses.groups_unknown, "extents_recoded": losses.recoded,
-            "done": !self.dry_run, "last_entry": last_entry,
-            "discarded": discarded.as_ref().map(discarded::json), "removals": removals.json(),
-            "public_buckets": Vec::from_iter(public.iter().map(|(tenant, bucket)| {
-                json!({ "tenant": tenant, "bucket": bucket.name, "public": exposure::to_json(bucket) })
+        let json = RestoreJson {
+            cluster_id: hex(&totals.cluster_id),
+            time_ms,
+            objects: totals.objects,
+            members: listed,
+            extents_lost: losses.extents,
+            bytes_lost: losses.bytes,
+            map_changed: losses.has_map_changed,
+            silent_nodes: losses.silent_nodes.clone(),
+            groups_unknown: losses.groups_unknown,
+            extents_recoded: losses.recoded,
+            done: !self.dry_run,
+            last_entry,
+            discarded: discarded.as_ref().map(discarded::to_json),
+            removals: removals.to_json(),
+            public_buckets: Vec::from_iter(public.iter().map(|(tenant, bucket)| PublicBucketJson {
+                tenant: tenant.clone(),
+                bucket: bucket.name.clone(),
+                public: exposure::to_json(bucket),
             })),
-        });
+        };
         session.format.print(&json, || match self.dry_run {
             true => "nothing was changed".to_owned(),
             false => format!(
@@ -220,6 +232,34 @@ impl Server {
         });
         Ok(())
     }
+}
+
+/// The reply of `meta restore` and `meta recover`.
+#[derive(Serialize)]
+struct RestoreJson {
+    cluster_id: String,
+    time_ms: u64,
+    objects: u64,
+    members: Vec<String>,
+    extents_lost: u64,
+    bytes_lost: u64,
+    map_changed: bool,
+    silent_nodes: Vec<NodeId>,
+    groups_unknown: u64,
+    extents_recoded: u64,
+    done: bool,
+    last_entry: u64,
+    discarded: Option<DiscardedJson>,
+    removals: RemovalsJson,
+    public_buckets: Vec<PublicBucketJson>,
+}
+
+/// A bucket that is public in the restored state.
+#[derive(Serialize)]
+struct PublicBucketJson {
+    tenant: String,
+    bucket: String,
+    public: PublicJson,
 }
 
 fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses) -> String {

@@ -9,8 +9,8 @@ use backup::salvage::{Event, Fate, Found, Options, Salvage, Summary};
 use client::Cluster;
 use os::Host;
 use proto::limits::INLINE_BYTES_MAX;
-use proto::{BucketName, ByteSize, TenantName, Timestamp, printable, wire};
-use serde_json::{Value, json};
+use proto::{BucketName, ByteSize, DiskId, ExtentId, TenantName, Timestamp, printable, wire};
+use serde::Serialize;
 
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::applied_settings;
@@ -197,7 +197,7 @@ struct Report {
     reused_names: BTreeSet<String>,
     /// A version that is taken back has only the name of its tenant.
     lacks_identity: bool,
-    versions: Vec<Value>,
+    versions: Vec<VersionJson>,
     summary: Summary,
 }
 
@@ -220,11 +220,17 @@ impl Report {
             self.missing_buckets.insert(format!("{}/{}", name.tenant, name.bucket));
         }
         if format == Format::Json && self.versions.len() < JSON_VERSIONS_MAX {
-            self.versions.push(json!({
-                "tenant": name.tenant.as_str(), "bucket": name.bucket.as_str(), "key": name.key.as_str(), "put": put,
-                "begun_ms": put.granted().as_millis(), "bytes": bytes, "result": result, "text": text,
-                "replaces": *fate == Fate::TakenBack { replaces: true },
-            }));
+            self.versions.push(VersionJson {
+                tenant: name.tenant.as_str().to_owned(),
+                bucket: name.bucket.as_str().to_owned(),
+                key: name.key.as_str().to_owned(),
+                put: *put,
+                begun_ms: put.granted().as_millis(),
+                bytes: *bytes,
+                result,
+                text,
+                replaces: *fate == Fate::TakenBack { replaces: true },
+            });
         }
     }
 
@@ -305,14 +311,24 @@ impl Report {
             .summary
             .silent_disks
             .iter()
-            .map(|(disk, problem)| json!({ "disk": disk, "problem": problem }));
-        let json = json!({
-            "dry_run": self.is_dry, "whole": problems.is_empty(), "state_ms": self.restoration.state_ms, "kept_until_ms": until_ms,
-            "counts": self.counts, "bytes": self.bytes, "rebuilt_bytes": self.rebuilt_bytes, "versions": self.versions,
-            "versions_unlisted": self.counts.values().sum::<u64>() - self.versions.len() as u64,
-            "missing_buckets": self.missing_buckets, "reused_names": self.reused_names, "silent_disks": Vec::from_iter(silent),
-            "shards_without_hint": self.summary.nameless_shards, "problems": problems, "settings": self.settings,
-        });
+            .map(|(disk, problem)| SilentDiskJson { disk: *disk, problem: problem.clone() });
+        let json = SalvageJson {
+            dry_run: self.is_dry,
+            whole: problems.is_empty(),
+            state_ms: self.restoration.state_ms,
+            kept_until_ms: until_ms,
+            counts: self.counts.clone(),
+            bytes: self.bytes,
+            rebuilt_bytes: self.rebuilt_bytes,
+            versions: &self.versions,
+            versions_unlisted: self.counts.values().sum::<u64>() - self.versions.len() as u64,
+            missing_buckets: self.missing_buckets.clone(),
+            reused_names: self.reused_names.clone(),
+            silent_disks: Vec::from_iter(silent),
+            shards_without_hint: self.summary.nameless_shards,
+            problems: problems.clone(),
+            settings: self.settings.clone(),
+        };
         format.print(&json, || {
             let limits = [
                 format!(
@@ -330,4 +346,45 @@ impl Report {
         });
         if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
+}
+
+/// The reply of `meta salvage`.
+#[derive(Serialize)]
+struct SalvageJson<'a> {
+    dry_run: bool,
+    whole: bool,
+    state_ms: u64,
+    kept_until_ms: u64,
+    counts: BTreeMap<&'static str, u64>,
+    bytes: u64,
+    rebuilt_bytes: u64,
+    versions: &'a [VersionJson],
+    versions_unlisted: u64,
+    missing_buckets: BTreeSet<String>,
+    reused_names: BTreeSet<String>,
+    silent_disks: Vec<SilentDiskJson>,
+    shards_without_hint: u64,
+    problems: Vec<String>,
+    settings: Vec<String>,
+}
+
+/// A disk that was not listed.
+#[derive(Serialize)]
+struct SilentDiskJson {
+    disk: DiskId,
+    problem: String,
+}
+
+/// A version that was found on the disks.
+#[derive(Serialize)]
+struct VersionJson {
+    tenant: String,
+    bucket: String,
+    key: String,
+    put: ExtentId,
+    begun_ms: u64,
+    bytes: u64,
+    result: &'static str,
+    text: String,
+    replaces: bool,
 }
