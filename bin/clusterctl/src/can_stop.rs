@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use proto::wire::can_stop::Daemons;
 use proto::{ErrorCode, wire};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::shared::exit::EXIT_CANNOT_STOP;
 use crate::shared::output;
@@ -48,14 +48,27 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
 }
 
 pub(crate) fn print(session: &Session, daemons: &Daemons, answer: &wire::CanStopReply) {
-    let json = json!({
-        "can_stop": answer.yes, "obstacles": answer.obstacles, "nodes": answer.nodes,
-        "metas": answer.members, "metas_without_rack": answer.members_without_rack,
-    });
+    let json = AnswerJson {
+        can_stop: answer.yes,
+        obstacles: answer.obstacles.clone(),
+        nodes: answer.nodes.clone(),
+        metas: answer.members.clone(),
+        metas_without_rack: answer.members_without_rack.clone(),
+    };
     session.format.print(&json, || text(&name(daemons), answer));
     if let Some(warning) = not_counted(&answer.members_without_rack) {
         output::note(&warning);
     }
+}
+
+/// The reply of `can-stop`, and of a maintenance that is refused.
+#[derive(Serialize)]
+struct AnswerJson {
+    can_stop: bool,
+    obstacles: Vec<String>,
+    nodes: Vec<u32>,
+    metas: Vec<u64>,
+    metas_without_rack: Vec<u64>,
 }
 
 pub(crate) fn name(daemons: &Daemons) -> String {

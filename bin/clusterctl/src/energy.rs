@@ -1,7 +1,7 @@
 //! `clusterctl energy`: the power of each storage node.
 
 use monitor::energy::Energy;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::output::{size, table};
 use crate::shared::session::Session;
@@ -14,16 +14,17 @@ use crate::shared::session::Session;
 pub(crate) async fn run(session: &Session) -> anyhow::Result<()> {
     let status = session.admin().await?.status().await?;
     let (nodes, total) = (Vec::from_iter(Energy::of_nodes(&status)), Energy::total(&status));
-    let to_json = |node: Option<u32>, energy: &Energy| {
-        json!({
-            "node": node, "watts": energy.watts, "source": energy.source_name(), "used_bytes": energy.used_bytes,
-            "watt_hours_per_tb_month": energy.watt_hours_per_tb_month(),
-        })
+    let to_json = |node: Option<u32>, energy: &Energy| EnergyJson {
+        node,
+        watts: energy.watts,
+        source: energy.source_name(),
+        used_bytes: energy.used_bytes,
+        watt_hours_per_tb_month: energy.watt_hours_per_tb_month(),
     };
-    let json = json!({
-        "nodes": nodes.iter().map(|(node, energy)| to_json(Some(node.id), energy)).collect::<Value>(),
-        "total": total.map(|total| to_json(None, &total)),
-    });
+    let json = NodesJson {
+        nodes: nodes.iter().map(|(node, energy)| to_json(Some(node.id), energy)).collect(),
+        total: total.map(|total| to_json(None, &total)),
+    };
     let row = |name: String, rack: &str, energy: &Energy| {
         let monthly =
             energy.watt_hours_per_tb_month().map(|monthly| format!("{monthly:.0}")).unwrap_or_default();
@@ -47,4 +48,21 @@ pub(crate) async fn run(session: &Session) -> anyhow::Result<()> {
         )
     });
     Ok(())
+}
+
+/// The reply of `energy`.
+#[derive(Serialize)]
+struct NodesJson {
+    nodes: Vec<EnergyJson>,
+    total: Option<EnergyJson>,
+}
+
+/// The power of one node. The total names no node.
+#[derive(Serialize)]
+struct EnergyJson {
+    node: Option<u32>,
+    watts: f64,
+    source: &'static str,
+    used_bytes: u64,
+    watt_hours_per_tb_month: Option<f64>,
 }

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use proto::wire;
-use serde_json::json;
+use serde::Serialize;
 
 use crate::shared::output::table;
 use crate::shared::session::Session;
@@ -35,17 +35,19 @@ async fn list(session: &Session, only_problems: bool) -> anyhow::Result<()> {
         |group: &wire::Group| !group.below_policy && group.slots.iter().all(|slot| slot.state != rebuilding);
     let groups: Vec<&wire::Group> = map.groups.iter().filter(|g| !only_problems || !fine(g)).collect();
     let to_json = |group: &&wire::Group| {
-        let slot = |slot: &wire::Slot| {
-            json!({
-                "disk": slot.disk, "rebuilding": slot.state == rebuilding,
-                "source_disk": (slot.source_disk != 0).then_some(slot.source_disk),
-                "since_epoch": slot.since_epoch,
-            })
+        let slot = |slot: &wire::Slot| SlotJson {
+            disk: slot.disk,
+            rebuilding: slot.state == rebuilding,
+            source_disk: (slot.source_disk != 0).then_some(slot.source_disk),
+            since_epoch: slot.since_epoch,
         };
-        json!({
-            "id": group.id, "profile": profile(group.profile), "epoch": group.epoch,
-            "below_policy": group.below_policy, "slots": group.slots.iter().map(slot).collect::<Vec<_>>(),
-        })
+        GroupJson {
+            id: group.id,
+            profile: profile(group.profile),
+            epoch: group.epoch,
+            below_policy: group.below_policy,
+            slots: group.slots.iter().map(slot).collect(),
+        }
     };
     session.format.print(&groups.iter().map(to_json).collect::<Vec<_>>(), || {
         let slot = |slot: &wire::Slot| {
@@ -80,4 +82,23 @@ async fn list(session: &Session, only_problems: bool) -> anyhow::Result<()> {
         )
     });
     Ok(())
+}
+
+/// A placement group.
+#[derive(Serialize)]
+struct GroupJson {
+    id: u32,
+    profile: String,
+    epoch: u64,
+    below_policy: bool,
+    slots: Vec<SlotJson>,
+}
+
+/// A slot of a placement group.
+#[derive(Serialize)]
+struct SlotJson {
+    disk: u32,
+    rebuilding: bool,
+    source_disk: Option<u32>,
+    since_epoch: u64,
 }

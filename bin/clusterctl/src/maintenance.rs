@@ -8,7 +8,7 @@ use monitor::text::duration;
 use proto::time::Period;
 use proto::wire;
 use proto::wire::can_stop::Daemons;
-use serde_json::json;
+use serde::Serialize;
 
 use crate::can_stop;
 use crate::shared::exit::EXIT_CANNOT_STOP;
@@ -116,7 +116,7 @@ async fn end(session: &Session, daemons: Daemons) -> anyhow::Result<()> {
     let remains = |node: &u32| after.maintenance_of(*node).is_some();
     let ended = Vec::from_iter(before.maintenance().iter().map(|row| row.node).filter(|node| !remains(node)));
     let name = can_stop::name(&daemons);
-    session.format.print(&json!({ "ended": ended }), || match ended.as_slice() {
+    session.format.print(&EndedJson { ended: ended.clone() }, || match ended.as_slice() {
         [] => format!("{name} is not in maintenance"),
         nodes => Vec::from_iter(nodes.iter().map(|node| format!("the maintenance of node {node} has ended")))
             .join("\n"),
@@ -130,6 +130,12 @@ async fn end(session: &Session, daemons: Daemons) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The reply of `maintenance end`: the ids of the nodes.
+#[derive(Serialize)]
+struct EndedJson {
+    ended: Vec<u32>,
+}
+
 fn list(session: &Session, status: &wire::GetStatusReply) {
     let mut json = Vec::new();
     let mut rows = Vec::new();
@@ -137,10 +143,16 @@ fn list(session: &Session, status: &wire::GetStatusReply) {
         let mut nodes = status.nodes.iter().flat_map(|status| &status.node);
         let node = nodes.find(|node| node.id == row.node).cloned().unwrap_or_default();
         let left_s = row.until_ms.saturating_sub(status.cluster_time_ms) / 1000;
-        json.push(json!({
-            "node": row.node, "site": node.site, "rack": node.rack, "with_rack": row.with_rack,
-            "health": health(node.health), "since_ms": row.since_ms, "until_ms": row.until_ms, "reason": row.reason,
-        }));
+        json.push(MaintenanceJson {
+            node: row.node,
+            site: node.site.clone(),
+            rack: node.rack.clone(),
+            with_rack: row.with_rack,
+            health: health(node.health),
+            since_ms: row.since_ms,
+            until_ms: row.until_ms,
+            reason: row.reason.clone(),
+        });
         rows.push(vec![
             row.node.to_string(),
             node.rack,
@@ -156,4 +168,17 @@ fn list(session: &Session, status: &wire::GetStatusReply) {
         }
         table(&["node", "rack", "health", "ends at", "left", "reason"], &[0], rows)
     });
+}
+
+/// A node in maintenance.
+#[derive(Serialize)]
+struct MaintenanceJson {
+    node: u32,
+    site: String,
+    rack: String,
+    with_rack: bool,
+    health: &'static str,
+    since_ms: u64,
+    until_ms: u64,
+    reason: String,
 }

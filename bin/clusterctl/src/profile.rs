@@ -3,7 +3,7 @@
 use anyhow::{Context, ensure};
 use placement::{ClusterMap, FailureDomain, check_group, check_hardware};
 use proto::{ByteSize, ErrorCode, Failure, ProfileName, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::output::{count, domain, note, size, table};
 use crate::shared::question::ask;
@@ -70,8 +70,12 @@ async fn set_failure_domain(
     let plan =
         format!("{moving} of {} of profile {name} would move slots to another {kind}", count(all, "group"));
     if is_dry_run {
-        let value =
-            json!({ "name": name.as_str(), "failure_domain": kind, "groups": all, "groups_to_move": moving });
+        let value = DomainPlanJson {
+            name: name.as_str().to_owned(),
+            failure_domain: kind,
+            groups: all,
+            groups_to_move: moving,
+        };
         session.format.print(&value, || plan);
         return Ok(());
     }
@@ -84,13 +88,30 @@ async fn set_failure_domain(
     )?;
     admin.set_failure_domain(name, wanted).await?;
     let below = admin.status().await?.groups_below_policy;
-    session.format.print(&json!({ "name": name.as_str(), "failure_domain": kind, "groups_below_policy": below }), || {
+    session.format.print(&DomainSetJson { name: name.as_str().to_owned(), failure_domain: kind, groups_below_policy: below }, || {
         format!(
             "profile {name} has the failure domain {kind}; {} still to move\nnext: clusterctl status --wait 86400, then clusterctl rebalance",
             count(below, "group")
         )
     });
     Ok(())
+}
+
+/// The reply of `profile set`.
+#[derive(Serialize)]
+struct DomainSetJson {
+    name: String,
+    failure_domain: &'static str,
+    groups_below_policy: u64,
+}
+
+/// The reply of `profile set --dry-run`.
+#[derive(Serialize)]
+struct DomainPlanJson {
+    name: String,
+    failure_domain: &'static str,
+    groups: u64,
+    groups_to_move: u64,
 }
 
 /// The number of groups that would break the new policy, and of all groups of the profile and its companion.
@@ -131,10 +152,17 @@ async fn remove_profile(session: &Session, name: &ProfileName, yes: bool) -> any
         "add --yes",
     )?;
     session.admin().await?.delete_profile(name).await?;
-    session
-        .format
-        .print(&json!({ "name": name.as_str(), "removed": true }), || format!("profile {name} is removed"));
+    session.format.print(&RemovedJson { name: name.as_str().to_owned(), removed: true }, || {
+        format!("profile {name} is removed")
+    });
     Ok(())
+}
+
+/// The reply of `profile rm`.
+#[derive(Serialize)]
+struct RemovedJson {
+    name: String,
+    removed: bool,
 }
 
 /// The arguments of `profile create`.
@@ -240,11 +268,32 @@ async fn list_profiles(session: &Session) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn profile_json(p: &wire::Profile) -> Value {
-    json!({
-        "id": p.id, "name": p.name, "k": p.k, "m": p.m, "local_groups": p.local_groups,
-        "shard_bytes": p.shard_bytes,
-        "failure_domain": domain(p.failure_domain), "min_durable": p.min_durable,
-        "small_bytes_max": p.small_bytes_max, "refuse_below_policy": p.refuse_below_policy,
-    })
+fn profile_json(p: &wire::Profile) -> ProfileJson {
+    ProfileJson {
+        id: p.id,
+        name: p.name.clone(),
+        k: p.k,
+        m: p.m,
+        local_groups: p.local_groups,
+        shard_bytes: p.shard_bytes,
+        failure_domain: domain(p.failure_domain),
+        min_durable: p.min_durable,
+        small_bytes_max: p.small_bytes_max,
+        refuse_below_policy: p.refuse_below_policy,
+    }
+}
+
+/// A profile, for `profile create` and `profile ls`.
+#[derive(Serialize)]
+struct ProfileJson {
+    id: u32,
+    name: String,
+    k: u32,
+    m: u32,
+    local_groups: u32,
+    shard_bytes: u32,
+    failure_domain: &'static str,
+    min_durable: u32,
+    small_bytes_max: u32,
+    refuse_below_policy: bool,
 }

@@ -3,7 +3,7 @@
 use anyhow::bail;
 use clap::Subcommand;
 use proto::{ErrorCode, Failure, Level, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::output::table;
 use crate::shared::question::ask;
@@ -64,10 +64,17 @@ async fn finalize(session: &Session, yes: bool) -> anyhow::Result<()> {
         ask(session, yes, &question, "to raise it: clusterctl upgrade finalize --yes")?;
     }
     let level = cluster.admin().finalize_upgrade().await?;
-    session.format.print(&json!({ "level": level.number(), "was": before.level }), || {
+    session.format.print(&FinalizedJson { level: level.number(), was: before.level }, || {
         format!("the cluster has reached level {level}: the upgrade is finalized")
     });
     Ok(())
+}
+
+/// The reply of `upgrade finalize`: the present level, and the one before.
+#[derive(Serialize)]
+struct FinalizedJson {
+    level: u32,
+    was: u32,
 }
 
 /// Measures the daemons against the newest version that one of them runs. A leader of an older version takes its own level
@@ -90,19 +97,39 @@ fn may_be_newer(reply: &wire::GetUpgradeReply) -> Option<&wire::DaemonVersion> {
     reply.daemons.iter().find(|daemon| seems_finalized && daemon.level == 0)
 }
 
-fn to_json(reply: &wire::GetUpgradeReply) -> Value {
-    let daemon = |daemon: &wire::DaemonVersion| {
-        json!({
-            "daemon": daemon.daemon, "software": daemon.software,
-            "level": (daemon.level != 0).then_some(daemon.level), "ready": daemon.problem.is_empty(),
-            "problem": daemon.problem,
-        })
+fn to_json(reply: &wire::GetUpgradeReply) -> StatusJson {
+    let daemon = |daemon: &wire::DaemonVersion| DaemonJson {
+        daemon: daemon.daemon.clone(),
+        software: daemon.software.clone(),
+        level: (daemon.level != 0).then_some(daemon.level),
+        ready: daemon.problem.is_empty(),
+        problem: daemon.problem.clone(),
     };
-    json!({
-        "level": reply.level, "newest_level": reply.newest_level,
-        "finalized": reply.level >= reply.newest_level && may_be_newer(reply).is_none(),
-        "daemons": reply.daemons.iter().map(daemon).collect::<Value>(),
-    })
+    StatusJson {
+        level: reply.level,
+        newest_level: reply.newest_level,
+        finalized: reply.level >= reply.newest_level && may_be_newer(reply).is_none(),
+        daemons: reply.daemons.iter().map(daemon).collect(),
+    }
+}
+
+/// The reply of `upgrade status`.
+#[derive(Serialize)]
+struct StatusJson {
+    level: u32,
+    newest_level: u32,
+    finalized: bool,
+    daemons: Vec<DaemonJson>,
+}
+
+/// The version of a daemon.
+#[derive(Serialize)]
+struct DaemonJson {
+    daemon: String,
+    software: String,
+    level: Option<u32>,
+    ready: bool,
+    problem: String,
 }
 
 fn text(reply: &wire::GetUpgradeReply) -> String {
@@ -130,7 +157,13 @@ fn text(reply: &wire::GetUpgradeReply) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
+
+    fn to_json(reply: &wire::GetUpgradeReply) -> Value {
+        json!(super::to_json(reply))
+    }
 
     /// The output names the next command only if it would succeed.
     #[test]

@@ -3,7 +3,7 @@
 use anyhow::{Context, bail};
 use monitor::text::{count, disk_place};
 use proto::{ErrorCode, NodeId, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 use wire::DiskEventKind;
 
 use super::disk_json;
@@ -60,18 +60,24 @@ pub(crate) async fn locate(session: &Session, id: u32, is_on: bool) -> anyhow::R
         };
         bail!("node {} has not switched the light: {error}{hint}", node.id);
     }
-    session.format.print(
-        &json!({ "disk": id, "node": node.id, "bay": bay_json(bay), "light": is_on }),
-        || {
-            let light = format!("the light of {} in node {}, rack {},", bay_name(bay), node.id, node.rack);
-            if is_on {
-                format!("{light} is on; afterwards: clusterctl disk locate {id} --off")
-            } else {
-                format!("{light} is off")
-            }
-        },
-    );
+    session.format.print(&LocateJson { disk: id, node: node.id, bay: bay_json(bay), light: is_on }, || {
+        let light = format!("the light of {} in node {}, rack {},", bay_name(bay), node.id, node.rack);
+        if is_on {
+            format!("{light} is on; afterwards: clusterctl disk locate {id} --off")
+        } else {
+            format!("{light} is off")
+        }
+    });
     Ok(())
+}
+
+/// The reply of `disk locate`.
+#[derive(Serialize)]
+struct LocateJson {
+    disk: u32,
+    node: u32,
+    bay: BayJson,
+    light: bool,
 }
 
 /// The disk with this id.
@@ -86,19 +92,21 @@ pub(crate) fn find(
 }
 
 /// The fields that the JSON of a disk has about its hardware.
-pub(crate) fn to_json(of_disk: &wire::DiskStatus) -> [(&'static str, Value); 3] {
+pub(crate) fn to_json(of_disk: &wire::DiskStatus) -> HardwareJson {
     let known = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-    let device = of_disk.device().map(|device| {
-        json!({
-            "name": device.name, "model": known(&device.model), "serial": known(&device.serial),
-            "bay": device.bay.as_ref().map(bay_json), "rotating": device.is_rotating,
-        })
+    let device = of_disk.device().map(|device| DeviceJson {
+        name: device.name.clone(),
+        model: known(&device.model),
+        serial: known(&device.serial),
+        bay: device.bay.as_ref().map(bay_json),
+        rotating: device.is_rotating,
     });
-    let smart = of_disk.report.as_ref().and_then(|report| report.smart).map(|smart| {
-        json!({
-            "read_ms": smart.read_ms, "failing": smart.is_failing, "defects": smart.defects,
-            "power_on_hours": smart.power_on_hours, "celsius": smart.celsius,
-        })
+    let smart = of_disk.report.as_ref().and_then(|report| report.smart).map(|smart| SmartJson {
+        read_ms: smart.read_ms,
+        failing: smart.is_failing,
+        defects: smart.defects,
+        power_on_hours: smart.power_on_hours,
+        celsius: smart.celsius,
     });
     let events = events(of_disk).map(|event| {
         let (kind, defects) = match event.kind() {
@@ -107,9 +115,45 @@ pub(crate) fn to_json(of_disk: &wire::DiskStatus) -> [(&'static str, Value); 3] 
             DiskEventKind::ExpectsFailure => ("expects-failure", None),
             DiskEventKind::Unspecified => ("unknown", None),
         };
-        json!({ "time_ms": event.time_ms, "kind": kind, "defects": defects })
+        EventJson { time_ms: event.time_ms, kind, defects }
     });
-    [("device", device.into()), ("smart", smart.into()), ("history", events.collect())]
+    HardwareJson { device, smart, history: events.collect() }
+}
+
+/// The hardware of a disk, as far as it is known.
+#[derive(Serialize)]
+pub(crate) struct HardwareJson {
+    device: Option<DeviceJson>,
+    smart: Option<SmartJson>,
+    history: Vec<EventJson>,
+}
+
+/// An event in the history of a disk.
+#[derive(Serialize)]
+struct EventJson {
+    time_ms: u64,
+    kind: &'static str,
+    defects: Option<u64>,
+}
+
+/// The last reading of SMART.
+#[derive(Serialize)]
+struct SmartJson {
+    read_ms: u64,
+    failing: bool,
+    defects: Option<u64>,
+    power_on_hours: Option<u64>,
+    celsius: Option<u32>,
+}
+
+/// The device of a disk.
+#[derive(Serialize)]
+struct DeviceJson {
+    name: String,
+    model: Option<String>,
+    serial: Option<String>,
+    bay: Option<BayJson>,
+    rotating: bool,
 }
 
 /// The name, the model, the serial number and the bay of a disk's device, each `-` if it is unknown.
@@ -130,8 +174,15 @@ fn events(of_disk: &wire::DiskStatus) -> impl Iterator<Item = &wire::DiskEvent> 
     of_disk.history.iter().flat_map(|history| &history.events)
 }
 
-fn bay_json(bay: &wire::Bay) -> Value {
-    json!({ "enclosure": bay.enclosure, "name": bay.name })
+fn bay_json(bay: &wire::Bay) -> BayJson {
+    BayJson { enclosure: bay.enclosure.clone(), name: bay.name.clone() }
+}
+
+/// A bay of an enclosure.
+#[derive(Serialize)]
+struct BayJson {
+    enclosure: String,
+    name: String,
 }
 
 fn bay_name(bay: &wire::Bay) -> String {

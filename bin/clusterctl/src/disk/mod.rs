@@ -6,7 +6,7 @@ mod replace;
 use clap::Subcommand;
 use proto::text::hex;
 use proto::{DiskId, ShardName, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 use wire::DiskTrouble;
 
 use crate::shared::output::{duty, health, size, table, time, view};
@@ -128,24 +128,64 @@ fn health_of(status: &wire::GetStatusReply, disk: &wire::Disk) -> &'static str {
 }
 
 /// A disk as JSON.
-fn disk_json(status: &wire::GetStatusReply, disk: &wire::Disk, of_disk: &wire::DiskStatus) -> Value {
+fn disk_json(status: &wire::GetStatusReply, disk: &wire::Disk, of_disk: &wire::DiskStatus) -> DiskJson {
     let report = of_disk.report.clone().unwrap_or_default();
-    let mut json = json!({
-        "id": disk.id, "uuid": hex(&disk.uuid), "node": disk.node, "name": disk.name,
-        "health": health_of(status, disk), "reason": disk.reason, "trouble": trouble(report.trouble()), "slots": of_disk.slots,
-        "duty": duty(disk.duty), "duty_reason": disk.duty_reason, "damaged_extents": disk.damaged_shards,
-        "verified_since_ms": (report.verified_since_ms != 0).then_some(report.verified_since_ms),
-        "made_bytes_per_s": report.made_bytes_per_s, "stripes_set_aside": report.set_aside_total,
-        "set_aside": report.set_aside.iter().map(aside_json).collect::<Value>(),
-        "capacity_bytes": disk.capacity_bytes, "used_bytes": report.used_bytes, "shards": report.shards,
-        "damaged_blocks": report.damaged_blocks, "full": report.full,
-        "fill_percent": monitor::space::disk_space(status, of_disk).percent(),
-        "groups_without_room": report.groups_without_room, "engine": report.engine,
-    });
-    for (name, value) in device::to_json(of_disk) {
-        json[name] = value;
+    DiskJson {
+        id: disk.id,
+        uuid: hex(&disk.uuid),
+        node: disk.node,
+        name: disk.name.clone(),
+        health: health_of(status, disk),
+        reason: disk.reason.clone(),
+        trouble: trouble(report.trouble()),
+        slots: of_disk.slots,
+        duty: duty(disk.duty),
+        duty_reason: disk.duty_reason.clone(),
+        damaged_extents: disk.damaged_shards,
+        verified_since_ms: (report.verified_since_ms != 0).then_some(report.verified_since_ms),
+        made_bytes_per_s: report.made_bytes_per_s,
+        stripes_set_aside: report.set_aside_total,
+        set_aside: report.set_aside.iter().map(aside_json).collect(),
+        capacity_bytes: disk.capacity_bytes,
+        used_bytes: report.used_bytes,
+        shards: report.shards,
+        damaged_blocks: report.damaged_blocks,
+        full: report.full,
+        fill_percent: monitor::space::disk_space(status, of_disk).percent(),
+        groups_without_room: report.groups_without_room.clone(),
+        engine: report.engine.clone(),
+        hardware: device::to_json(of_disk),
     }
-    json
+}
+
+/// A disk, for `disk ls` and `disk show`.
+#[derive(Serialize)]
+struct DiskJson {
+    id: u32,
+    uuid: String,
+    node: u32,
+    name: String,
+    health: &'static str,
+    reason: String,
+    trouble: Option<&'static str>,
+    slots: u32,
+    duty: &'static str,
+    duty_reason: String,
+    damaged_extents: u32,
+    verified_since_ms: Option<u64>,
+    made_bytes_per_s: u64,
+    stripes_set_aside: u32,
+    set_aside: Vec<SetAsideJson>,
+    capacity_bytes: u64,
+    used_bytes: u64,
+    shards: u64,
+    damaged_blocks: u64,
+    full: bool,
+    fill_percent: u32,
+    groups_without_room: Vec<u32>,
+    engine: String,
+    #[serde(flatten)]
+    hardware: device::HardwareJson,
 }
 
 /// The JSON name of the cause that keeps a disk from serving. `None` while the disk serves, or if the cause is unknown.
@@ -165,9 +205,21 @@ fn trouble(trouble: DiskTrouble) -> Option<&'static str> {
 }
 
 /// A stripe whose shard cannot be reconstructed.
-fn aside_json(aside: &wire::SetAside) -> Value {
+fn aside_json(aside: &wire::SetAside) -> SetAsideJson {
     let shard = aside.shard.clone().and_then(|shard| ShardName::try_from(shard).ok());
-    json!({ "shard": shard.map(|shard| shard.to_string()), "object": aside.object, "reason": aside.reason })
+    SetAsideJson {
+        shard: shard.map(|shard| shard.to_string()),
+        object: aside.object.clone(),
+        reason: aside.reason.clone(),
+    }
+}
+
+/// A quarantined stripe, and the reason.
+#[derive(Serialize)]
+struct SetAsideJson {
+    shard: Option<String>,
+    object: String,
+    reason: String,
 }
 
 /// Returns a disk to service.
@@ -177,15 +229,28 @@ fn aside_json(aside: &wire::SetAside) -> Value {
 /// What the cluster refused.
 async fn undrain_disk(session: &Session, disk: DiskId) -> anyhow::Result<()> {
     session.admin().await?.undrain_disk(disk).await?;
-    session.format.print(&json!({ "disk": disk.0, "in_service": true }), || {
+    session.format.print(&UndrainedJson { disk: disk.0, in_service: true }, || {
         format!("disk {disk} is in service again; to move slots to it: clusterctl rebalance")
     });
     Ok(())
 }
 
+/// The reply of `disk undrain`.
+#[derive(Serialize)]
+struct UndrainedJson {
+    disk: u32,
+    in_service: bool,
+}
+
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
+
+    fn aside_json(aside: &wire::SetAside) -> Value {
+        json!(super::aside_json(aside))
+    }
 
     /// Quarantined stripes are listed with the reason.
     #[test]

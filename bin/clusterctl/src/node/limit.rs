@@ -1,7 +1,7 @@
 //! `clusterctl node limit`: the rates at which each node repairs and moves shards.
 
 use proto::{ByteSize, wire};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::shared::arguments::Rate;
 use crate::shared::output::note;
@@ -56,11 +56,13 @@ pub(crate) async fn run(
         anyhow::bail!("the leader is older than 0.4.0: its limits are in its configuration file");
     };
     let set = status.upkeep.and_then(|upkeep| upkeep.node_limits).unwrap_or_default();
-    let json = json!({
-        "repair_bytes_per_s": repair_bytes_per_s, "move_bytes_per_s": move_bytes_per_s,
-        "move_bytes_per_s_per_disk": move_bytes_per_s_per_disk,
-        "repairs_set": set.repair_bytes_per_s.is_some(), "moves_set": set.move_bytes_per_s.is_some(),
-    });
+    let json = LimitsJson {
+        repair_bytes_per_s,
+        move_bytes_per_s,
+        move_bytes_per_s_per_disk,
+        repairs_set: set.repair_bytes_per_s.is_some(),
+        moves_set: set.move_bytes_per_s.is_some(),
+    };
     session.format.print(&json, || {
         let line = |name: &str, rate: u64, per_disk: u64, set: Option<u64>| {
             let limit = match (rate, per_disk) {
@@ -86,4 +88,14 @@ pub(crate) async fn run(
         );
     }
     Ok(())
+}
+
+/// The reply of `node limit`. A rate of 0 means no limit.
+#[derive(Serialize)]
+struct LimitsJson {
+    repair_bytes_per_s: u64,
+    move_bytes_per_s: u64,
+    move_bytes_per_s_per_disk: u64,
+    repairs_set: bool,
+    moves_set: bool,
 }

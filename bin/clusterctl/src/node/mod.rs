@@ -5,9 +5,9 @@ mod limit;
 use clap::Subcommand;
 use monitor::summary::served_disks;
 use proto::{DiskId, NodeId, wire};
-use serde_json::json;
+use serde::Serialize;
 
-use crate::shared::json::volumes;
+use crate::shared::json::{VolumeJson, volumes};
 use crate::shared::output::{health, table, view};
 use crate::shared::question::ask;
 use crate::shared::session::Session;
@@ -76,13 +76,18 @@ async fn list(session: &Session) -> anyhow::Result<()> {
         let mut disks = status.disks.iter().flat_map(|status| &status.disk);
         disks.any(|disk| disk.node == node.id && disk.duty_reason == placement::labels::UNCONFIRMED)
     };
-    let to_json = |(node, status): &(wire::Node, &wire::NodeStatus)| {
-        json!({
-            "id": node.id, "site": node.site, "rack": node.rack, "address": node.address,
-            "health": health_of(node), "disks": disks(node.id), "heard_ms_ago": status.heard_ms_ago,
-            "unreachable": status.is_unreachable, "unconfirmed": is_unconfirmed(node), "volumes": volumes(&status.volumes),
-            "other_daemon": status.rival.as_ref().map(|rival| rival.address.clone()),
-        })
+    let to_json = |(node, status): &(wire::Node, &wire::NodeStatus)| NodeJson {
+        id: node.id,
+        site: node.site.clone(),
+        rack: node.rack.clone(),
+        address: node.address.clone(),
+        health: health_of(node),
+        disks: disks(node.id),
+        heard_ms_ago: status.heard_ms_ago,
+        unreachable: status.is_unreachable,
+        unconfirmed: is_unconfirmed(node),
+        volumes: volumes(&status.volumes),
+        other_daemon: status.rival.as_ref().map(|rival| rival.address.clone()),
     };
     session.format.print(&nodes.iter().map(to_json).collect::<Vec<_>>(), || {
         let row = |(node, status): &(wire::Node, &wire::NodeStatus)| {
@@ -100,6 +105,22 @@ async fn list(session: &Session) -> anyhow::Result<()> {
         view(&status, &table(&header, &[0, 5], nodes.iter().map(row).collect()))
     });
     Ok(())
+}
+
+/// A storage node.
+#[derive(Serialize)]
+struct NodeJson {
+    id: u32,
+    site: String,
+    rack: String,
+    address: String,
+    health: &'static str,
+    disks: usize,
+    heard_ms_ago: Option<u64>,
+    unreachable: bool,
+    unconfirmed: bool,
+    volumes: Vec<VolumeJson>,
+    other_daemon: Option<String>,
 }
 
 /// Whether the node was removed permanently. Its id is never used again.
@@ -122,12 +143,19 @@ fn seconds(millis: u64) -> f64 {
 /// What the cluster refused.
 async fn undrain_node(session: &Session, node: NodeId) -> anyhow::Result<()> {
     session.admin().await?.undrain_node(node).await?;
-    session.format.print(&json!({ "node": node.0, "in_service": true }), || {
+    session.format.print(&UndrainedJson { node: node.0, in_service: true }, || {
         format!(
             "the drained disks of node {node} are in service again; to move slots to them: clusterctl rebalance"
         )
     });
     Ok(())
+}
+
+/// The reply of `node undrain`.
+#[derive(Serialize)]
+struct UndrainedJson {
+    node: u32,
+    in_service: bool,
 }
 
 /// Confirms the label of a node. The disks that wait for this return to service, while drained disks stay drained.
@@ -146,14 +174,27 @@ async fn confirm_node(session: &Session, id: NodeId) -> anyhow::Result<()> {
     for disk in &waiting {
         admin.undrain_disk(DiskId(*disk)).await?;
     }
-    session.format.print(&json!({ "node": id.0, "site": site, "rack": rack, "disks": waiting }), || {
-        if waiting.is_empty() {
-            format!("node {id} in {site}/{rack} needs no confirmation")
-        } else {
-            format!("node {id} is confirmed in {site}/{rack}; to move slots to it: clusterctl rebalance")
-        }
-    });
+    session.format.print(
+        &ConfirmedJson { node: id.0, site: site.clone(), rack: rack.clone(), disks: waiting.clone() },
+        || {
+            if waiting.is_empty() {
+                format!("node {id} in {site}/{rack} needs no confirmation")
+            } else {
+                format!("node {id} is confirmed in {site}/{rack}; to move slots to it: clusterctl rebalance")
+            }
+        },
+    );
     Ok(())
+}
+
+/// The reply of `node confirm`.
+#[derive(Serialize)]
+struct ConfirmedJson {
+    node: u32,
+    site: String,
+    rack: String,
+    /// The disks that have waited for the confirmation.
+    disks: Vec<u32>,
 }
 
 /// Removes a node: its disks are retired permanently.
@@ -166,10 +207,17 @@ async fn remove_node(session: &Session, node: NodeId, yes: bool) -> anyhow::Resu
     let question = format!("retire all disks of node {node} permanently?");
     ask(session, yes, &question, &format!("to retire them: clusterctl node rm {node} --yes"))?;
     cluster.admin().forget_node(node).await?;
-    session.format.print(&json!({ "node": node.0, "removed": true }), || {
+    session.format.print(&RemovedJson { node: node.0, removed: true }, || {
         format!("node {node} is removed: its disks are retired, and their ids are never used again")
     });
     Ok(())
+}
+
+/// The reply of `node rm`.
+#[derive(Serialize)]
+struct RemovedJson {
+    node: u32,
+    removed: bool,
 }
 
 #[cfg(test)]
