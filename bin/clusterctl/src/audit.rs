@@ -10,7 +10,6 @@ use proto::audit::hash;
 use proto::text::{from_hex, hex};
 use proto::{Timestamp, wire};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use crate::shared::arguments;
 use crate::shared::output::{Format, line, note, sorted_json, table};
@@ -291,7 +290,7 @@ async fn verify(session: &Session, file: Option<&Path>, anchors: Vec<(u64, Bytes
     }
     spinner.finish_and_clear();
     let (first, last, hash) = chain.finish()?;
-    session.format.print(&json!({ "first": first, "last": last, "hash": hex(&hash), "anchored_to": anchored }), || {
+    session.format.print(&VerifiedJson { first, last, hash: hex(&hash), anchored_to: anchored }, || {
 let anchor = match anchored {
 Some(number) => format!("the records up to {number} are those of the anchor"),
 None => "not known: whether the chain was cut off or written anew; add --anchor with a hash from syslog".to_owned(),
@@ -299,6 +298,15 @@ None => "not known: whether the chain was cut off or written anew; add --anchor 
 format!("the records {first} to {last} form a chain that ends with {last}:{hash:x}\n{anchor}")
 });
     Ok(())
+}
+
+/// The reply of `audit verify`.
+#[derive(Serialize)]
+struct VerifiedJson {
+    first: u64,
+    last: u64,
+    hash: String,
+    anchored_to: Option<u64>,
 }
 
 fn parse_anchor(text: &str) -> Result<(u64, Bytes), String> {

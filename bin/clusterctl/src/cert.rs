@@ -6,7 +6,7 @@ use anyhow::ensure;
 use env::Clock;
 use proto::wire::change_request::Change;
 use proto::{Identity, Serial, Timestamp, wire};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::shared::approval;
 use crate::shared::arguments::parse_time;
@@ -122,30 +122,35 @@ async fn list(session: &Session, holders: bool) -> anyhow::Result<()> {
     // Only the leader answers this, and then the next question, too.
     admin.tasks().await?;
     let wire::ClusterInfoReply { revoked, revoked_holders, .. } = admin.cluster_info().await?;
-    let (value, lines, none): (serde_json::Value, Vec<_>, _) = if holders {
-        let value = |(holder, ms): (&String, &u64)| json!({ "holder": holder, "until_ms": ms });
+    if holders {
+        let entry = |(holder, ms): (&String, &u64)| HolderJson { holder: holder.clone(), until_ms: *ms };
         let line =
             |(holder, ms): (&String, &u64)| format!("{holder}  issued until {}", Timestamp::from_millis(*ms));
-        (
-            revoked_holders.iter().map(value).collect(),
-            revoked_holders.iter().map(line).collect(),
-            "no holder is revoked",
-        )
-    } else {
-        if !revoked_holders.is_empty() {
-            let holders = count(revoked_holders.len() as u64, "holder");
-            note(&format!(
-                "the certificates of {holders} are revoked up to a time: clusterctl cert revoked --holders"
-            ));
-        }
-        let serials: Vec<_> = revoked.iter().map(|serial| Serial::new(serial).to_string()).collect();
-        let none = if revoked_holders.is_empty() {
-            "no certificate is revoked"
-        } else {
-            "no serial number is revoked"
-        };
-        (json!(serials), serials, none)
-    };
-    session.format.print(&value, || if lines.is_empty() { none.to_owned() } else { lines.join("\n") });
+        let lines = Vec::from_iter(revoked_holders.iter().map(line));
+        let reply = Vec::from_iter(revoked_holders.iter().map(entry));
+        session.format.print(&reply, || lines_or(&lines, "no holder is revoked"));
+        return Ok(());
+    }
+    if !revoked_holders.is_empty() {
+        let holders = count(revoked_holders.len() as u64, "holder");
+        note(&format!(
+            "the certificates of {holders} are revoked up to a time: clusterctl cert revoked --holders"
+        ));
+    }
+    let serials: Vec<_> = revoked.iter().map(|serial| Serial::new(serial).to_string()).collect();
+    let none =
+        if revoked_holders.is_empty() { "no certificate is revoked" } else { "no serial number is revoked" };
+    session.format.print(&serials, || lines_or(&serials, none));
     Ok(())
+}
+
+/// A holder whose certificates are revoked if they were issued until a time.
+#[derive(Serialize)]
+struct HolderJson {
+    holder: String,
+    until_ms: u64,
+}
+
+fn lines_or(lines: &[String], if_empty: &str) -> String {
+    if lines.is_empty() { if_empty.to_owned() } else { lines.join("\n") }
 }

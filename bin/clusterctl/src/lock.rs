@@ -5,7 +5,7 @@ use client::S3Object;
 use proto::time::Period;
 use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, Failure, Timestamp, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::arguments::parse_time;
 use crate::shared::object_path::Path;
@@ -200,19 +200,23 @@ async fn set_bucket(session: &Session, settings: &BucketSettings) -> anyhow::Res
 
 async fn show_bucket(session: &Session, name: &BucketName) -> anyhow::Result<()> {
     let Some(lock) = session.tenant().await?.bucket(name.clone()).settings().await?.lock else {
-        session.format.print(&json!({ "object_lock": false }), || {
+        session.format.print(&NoLockJson { object_lock: false }, || {
             format!("bucket {name} has no object lock; to enable it: clusterctl lock bucket {name}")
                 + &session.flags()
         });
         return Ok(());
     };
-    let default = lock
-        .default_retention
-        .map(|default| json!({ "mode": default.mode().to_string(), "period_ms": default.period_ms }));
-    let value = json!({
-        "object_lock": true, "default_retention": default, "longest_retention_ms": lock.longest_retention_ms,
-        "retained_until_ms": lock.retained_until_ms, "legal_holds": lock.holds,
+    let default = lock.default_retention.map(|default| DefaultRetentionJson {
+        mode: default.mode().to_string(),
+        period_ms: default.period_ms,
     });
+    let value = BucketLockJson {
+        object_lock: true,
+        default_retention: default,
+        longest_retention_ms: lock.longest_retention_ms,
+        retained_until_ms: lock.retained_until_ms,
+        legal_holds: lock.holds,
+    };
     let last = match lock.retained_until_ms {
         0 => "none yet".to_owned(),
         ms => format!("until {}", Timestamp::from_millis(ms)),
@@ -227,6 +231,29 @@ async fn show_bucket(session: &Session, name: &BucketName) -> anyhow::Result<()>
         .join("\n")
     });
     Ok(())
+}
+
+/// The reply for a bucket with object lock.
+#[derive(Serialize)]
+struct BucketLockJson {
+    object_lock: bool,
+    default_retention: Option<DefaultRetentionJson>,
+    longest_retention_ms: u64,
+    retained_until_ms: u64,
+    legal_holds: u64,
+}
+
+/// The retention that new versions get.
+#[derive(Serialize)]
+struct DefaultRetentionJson {
+    mode: String,
+    period_ms: u64,
+}
+
+/// The reply for a bucket without object lock.
+#[derive(Serialize)]
+struct NoLockJson {
+    object_lock: bool,
 }
 
 async fn show_object(session: &Session, path: &Path) -> anyhow::Result<()> {
@@ -255,16 +282,22 @@ async fn show_object(session: &Session, path: &Path) -> anyhow::Result<()> {
 }
 
 fn print_versions(session: &Session, versions: &[S3Object]) {
-    let describe = |version: &S3Object| -> (Value, Vec<String>) {
+    let describe = |version: &S3Object| -> (VersionJson, Vec<String>) {
         let (info, lock) = (&version.info, version.facts.lock.unwrap_or_default());
         let id = ::s3::versions::name(version.is_named, info.version);
-        let retention = lock
-            .retention
-            .map(|retention| json!({ "mode": retention.mode().to_string(), "until_ms": retention.until_ms }));
-        let value = json!({
-            "version_id": id, "version": info.version.0, "modified_ms": info.modified.as_millis(), "size": info.size,
-            "marker": version.is_marker, "retention": retention, "legal_hold": lock.is_held(),
+        let retention = lock.retention.map(|retention| RetentionJson {
+            mode: retention.mode().to_string(),
+            until_ms: retention.until_ms,
         });
+        let value = VersionJson {
+            version_id: id.clone(),
+            version: info.version.0,
+            modified_ms: info.modified.as_millis(),
+            size: info.size,
+            marker: version.is_marker,
+            retention,
+            legal_hold: lock.is_held(),
+        };
         let size = if version.is_marker { "deleted".to_owned() } else { size(info.size) };
         let hold = match lock.hold() {
             wire::Hold::SetByOperator => "on, by an operator",
@@ -287,4 +320,23 @@ fn print_versions(session: &Session, versions: &[S3Object]) {
     session.format.print(&values, || {
         table(&["version id", "version", "time", "size", "retention", "legal hold"], &[1, 3], rows)
     });
+}
+
+/// A version, and its locks.
+#[derive(Serialize)]
+struct VersionJson {
+    version_id: String,
+    version: u64,
+    modified_ms: u64,
+    size: u64,
+    marker: bool,
+    retention: Option<RetentionJson>,
+    legal_hold: bool,
+}
+
+/// The retention of a version.
+#[derive(Serialize)]
+struct RetentionJson {
+    mode: String,
+    until_ms: u64,
 }

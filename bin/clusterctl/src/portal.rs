@@ -10,7 +10,7 @@ use proto::wire::{
 };
 use proto::{TenantName, Timestamp};
 use reqwest::Url;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::arguments::parse_time;
 use crate::shared::key_file::KeyFile;
@@ -93,11 +93,17 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
         }
         Command::Remove { of, id } => {
             let removed = session.admin().await?.manage_portal(Some(&of), Order::Remove(id)).await?;
-            session.format.print(&json!({ "removed": removed_json(removed) }), || removed_text(removed));
+            session.format.print(&RemoveJson { removed: removed_json(removed) }, || removed_text(removed));
         }
         Command::Revoke(arguments) => revoke(session, arguments).await?,
     }
     Ok(())
+}
+
+/// The reply of `portal remove`.
+#[derive(Serialize)]
+struct RemoveJson {
+    removed: RemovedJson,
 }
 
 async fn invite(session: &Session, Invite { of, name, role, url }: Invite) -> anyhow::Result<()> {
@@ -111,10 +117,15 @@ async fn invite(session: &Session, Invite { of, name, role, url }: Invite) -> an
     let cluster = session.connect().await?;
     let (code, invitation) = ::s3::portal::invite(cluster.env(), &cluster, &ring, &of, &name, role).await?;
     let link = url.map(|url| format!("{}/invitation?code={code}", url.as_str().trim_end_matches('/')));
-    let value = json!({
-        "tenant": of.as_str(), "id": invitation.id, "name": name, "role": role.name(), "code": code, "link": link,
-        "expires_ms": invitation.expires_ms,
-    });
+    let value = InviteJson {
+        tenant: of.as_str().to_owned(),
+        id: invitation.id.clone(),
+        name: name.clone(),
+        role: role.name(),
+        code: code.clone(),
+        link: link.clone(),
+        expires_ms: invitation.expires_ms,
+    };
     session.format.print(&value, || {
         format!(
             "{name} is invited as {} of tenant {of}, until {}\nthe first account that opens this link gets the role, so send it \
@@ -125,6 +136,18 @@ async fn invite(session: &Session, Invite { of, name, role, url }: Invite) -> an
         )
     });
     Ok(())
+}
+
+/// The reply of `portal invite`.
+#[derive(Serialize)]
+struct InviteJson {
+    tenant: String,
+    id: String,
+    name: String,
+    role: &'static str,
+    code: String,
+    link: Option<String>,
+    expires_ms: u64,
 }
 
 /// Shows the plan, asks, and revokes. Additions after the plan are removed, too.
@@ -150,18 +173,22 @@ async fn revoke(session: &Session, Revoke { of, since, dry_run, yes }: Revoke) -
             "\nin {tenant}, {by} removed {person} at {}: only a new invitation undoes that",
             time(it.time_ms)
         );
-        earlier.push(
-            json!({ "tenant": tenant, "name": it.target, "removed_by": it.person, "removed_ms": it.time_ms }),
-        );
+        earlier.push(RemovedPersonJson {
+            tenant: tenant.clone(),
+            name: it.target.clone(),
+            removed_by: it.person.clone(),
+            removed_ms: it.time_ms,
+        });
     }
-    let mut value = json!({ "since_ms": since_ms, "plan": to_json(&rosters), "removed": null, "people_removed_since": earlier });
+    let mut value =
+        RevokeJson { since_ms, plan: to_json(&rosters), removed: None, people_removed_since: earlier };
     if dry_run {
         session.format.print(&value, || plan);
         return Ok(());
     }
     confirm_plan(session, yes, &plan, "revoke them?")?;
     let removed = cluster.admin().manage_portal(of.as_ref(), Order::RevokeSinceMs(since_ms)).await?;
-    value["removed"] = removed_json(removed);
+    value.removed = Some(removed_json(removed));
     session.format.print(&value, || {
         format!(
             "the sessions have ended; {}\nolder members can sign in again: remove a stolen account with `clusterctl portal remove`",
@@ -171,14 +198,40 @@ async fn revoke(session: &Session, Revoke { of, since, dry_run, yes }: Revoke) -
     Ok(())
 }
 
+/// The reply of `portal revoke`.
+#[derive(Serialize)]
+struct RevokeJson {
+    since_ms: u64,
+    plan: RostersJson,
+    removed: Option<RemovedJson>,
+    people_removed_since: Vec<RemovedPersonJson>,
+}
+
+/// A person whom a member has removed. A revocation does not undo that.
+#[derive(Serialize)]
+struct RemovedPersonJson {
+    tenant: String,
+    name: String,
+    removed_by: String,
+    removed_ms: u64,
+}
+
 fn parse_url(text: &str) -> Result<Url, &'static str> {
     let is_plain =
         |url: &Url| matches!(url.scheme(), "https" | "http") && url.query().or(url.fragment()).is_none();
     Url::parse(text).ok().filter(is_plain).ok_or("expected an address such as https://portal.example.org")
 }
 
-fn removed_json(ManagePortalReply { members, invitations, keys }: ManagePortalReply) -> Value {
-    json!({ "members": members, "invitations": invitations, "keys": keys })
+fn removed_json(ManagePortalReply { members, invitations, keys }: ManagePortalReply) -> RemovedJson {
+    RemovedJson { members, invitations, keys }
+}
+
+/// The number of removed entries of each kind.
+#[derive(Serialize)]
+struct RemovedJson {
+    members: u32,
+    invitations: u32,
+    keys: u32,
 }
 
 fn removed_text(ManagePortalReply { members, invitations, keys }: ManagePortalReply) -> String {
@@ -188,27 +241,86 @@ fn removed_text(ManagePortalReply { members, invitations, keys }: ManagePortalRe
     format!("removed {members}, {invitations} and {keys}")
 }
 
-fn to_json(rosters: &[PortalRoster]) -> Value {
+fn to_json(rosters: &[PortalRoster]) -> RostersJson {
     let member = |it: &PortalMember| {
         let account = it.account.clone().unwrap_or_default();
-        json!({
-            "tenant": it.tenant, "id": it.id, "name": it.name, "role": it.role().name(), "issuer": account.issuer,
-            "subject": account.subject, "invited_by": it.invited_by, "joined_ms": it.joined_ms, "signed_in_ms": it.signed_in_ms,
-            "email": Some(&it.email).filter(|email| !email.is_empty()),
-        })
+        MemberJson {
+            tenant: it.tenant.clone(),
+            id: it.id.clone(),
+            name: it.name.clone(),
+            role: it.role().name(),
+            issuer: account.issuer,
+            subject: account.subject,
+            invited_by: it.invited_by.clone(),
+            joined_ms: it.joined_ms,
+            signed_in_ms: it.signed_in_ms,
+            email: Some(it.email.clone()).filter(|email| !email.is_empty()),
+        }
     };
-    let invitation = |it: &PortalInvitation| {
-        json!({
-            "tenant": it.tenant, "id": it.id, "name": it.name, "role": it.role().name(), "invited_by": it.invited_by,
-            "created_ms": it.created_ms, "expires_ms": it.expires_ms,
-        })
+    let invitation = |it: &PortalInvitation| InvitationJson {
+        tenant: it.tenant.clone(),
+        id: it.id.clone(),
+        name: it.name.clone(),
+        role: it.role().name(),
+        invited_by: it.invited_by.clone(),
+        created_ms: it.created_ms,
+        expires_ms: it.expires_ms,
     };
-    let key = |tenant: &str, it: &PortalKeyOrigin| json!({ "tenant": tenant, "id": it.id, "created_by": it.created_by, "created_ms": it.created_ms });
-    json!({
-        "members": Value::from_iter(rosters.iter().flat_map(|it| &it.members).map(member)),
-        "invitations": Value::from_iter(rosters.iter().flat_map(|it| &it.invitations).map(invitation)),
-        "keys": Value::from_iter(rosters.iter().flat_map(|of| of.keys.iter().map(|it| key(&of.tenant, it)))),
-    })
+    let key = |tenant: &str, it: &PortalKeyOrigin| KeyJson {
+        tenant: tenant.to_owned(),
+        id: it.id.clone(),
+        created_by: it.created_by.clone(),
+        created_ms: it.created_ms,
+    };
+    RostersJson {
+        members: Vec::from_iter(rosters.iter().flat_map(|it| &it.members).map(member)),
+        invitations: Vec::from_iter(rosters.iter().flat_map(|it| &it.invitations).map(invitation)),
+        keys: Vec::from_iter(rosters.iter().flat_map(|of| of.keys.iter().map(|it| key(&of.tenant, it)))),
+    }
+}
+
+/// The reply of `portal members`.
+#[derive(Serialize)]
+struct RostersJson {
+    members: Vec<MemberJson>,
+    invitations: Vec<InvitationJson>,
+    keys: Vec<KeyJson>,
+}
+
+/// An access key that was created in the portal.
+#[derive(Serialize)]
+struct KeyJson {
+    tenant: String,
+    id: String,
+    created_by: String,
+    created_ms: u64,
+}
+
+/// An open invitation.
+#[derive(Serialize)]
+struct InvitationJson {
+    tenant: String,
+    id: String,
+    name: String,
+    role: &'static str,
+    invited_by: String,
+    created_ms: u64,
+    expires_ms: u64,
+}
+
+/// A person who may use the portal.
+#[derive(Serialize)]
+struct MemberJson {
+    tenant: String,
+    id: String,
+    name: String,
+    role: &'static str,
+    issuer: String,
+    subject: String,
+    invited_by: String,
+    joined_ms: u64,
+    signed_in_ms: u64,
+    email: Option<String>,
 }
 
 fn to_text(rosters: &[PortalRoster], if_empty: &str) -> String {

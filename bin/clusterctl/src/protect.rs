@@ -6,7 +6,7 @@ use proto::time::Period;
 use proto::wire::OnFullDisks;
 use proto::wire::change_request::Change;
 use proto::{Timestamp, wire};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::shared::approval;
 use crate::shared::output::{count, note, size};
@@ -137,12 +137,17 @@ fn show(session: &Session, protection: &wire::ProtectionStatus) {
         OnFullDisks::Undecided => "purge-early; the choice needs level 3",
         choice => choice.name(),
     };
-    let value = json!({
-        "two_persons": needs_two_persons, "grants": needs_grants, "grace_ms": grace_ms,
-        "longest_retention_ms": longest_retention_ms, "held_back_ms": held_back_ms,
-        "deleted_versions": deleted_versions, "deleted_bytes": deleted_bytes, "requests_waiting": changes_waiting,
-        "full_disks": safeguards.on_full_disks().name(),
-    });
+    let value = ProtectionJson {
+        two_persons: needs_two_persons,
+        grants: needs_grants,
+        grace_ms,
+        longest_retention_ms,
+        held_back_ms,
+        deleted_versions,
+        deleted_bytes,
+        requests_waiting: changes_waiting,
+        full_disks: safeguards.on_full_disks().name(),
+    };
     session.format.print(&value, || {
         [
             format!(
@@ -166,4 +171,18 @@ fn show(session: &Session, protection: &wire::ProtectionStatus) {
         ]
         .join("\n")
     });
+}
+
+/// The reply of `protect` without a subcommand.
+#[derive(Serialize)]
+struct ProtectionJson {
+    two_persons: bool,
+    grants: bool,
+    grace_ms: u64,
+    longest_retention_ms: u64,
+    held_back_ms: u64,
+    deleted_versions: u64,
+    deleted_bytes: u64,
+    requests_waiting: u32,
+    full_disks: &'static str,
 }
