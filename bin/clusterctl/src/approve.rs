@@ -3,7 +3,7 @@
 use anyhow::{Context, bail};
 use keys::TenantKeychain;
 use proto::wire::change_request::Change;
-use serde_json::json;
+use serde::Serialize;
 
 use crate::shared::approval::Request;
 use crate::shared::key_file::KeyFile;
@@ -37,7 +37,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         admin.reject_change(id).await?;
         session
             .format
-            .print(&json!({ "request": id, "rejected": true }), || format!("request {id} is rejected"));
+            .print(&RejectedJson { request: id, rejected: true }, || format!("request {id} is rejected"));
         return Ok(());
     }
     let waiting =
@@ -63,6 +63,13 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     review_keys(session, &change).await?;
     ask(session, arguments.yes, "sign it?", &format!("clusterctl approve {id} --yes"))?;
     Request::complete(session, &admin, admin.sign_change(signed.request).await?).await?.report(session)
+}
+
+/// The reply of `approve --reject`.
+#[derive(Serialize)]
+struct RejectedJson {
+    request: u32,
+    rejected: bool,
 }
 
 fn list(session: &Session, waiting: &[Request]) {

@@ -107,7 +107,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         );
         ask(session, options.yes, "recode this data?", "read the plan with --dry-run, then add --yes")?;
         let request = Request::sign_once(session, &admin, Change::Recode(order)).await?;
-        result["request"] = request.to_json();
+        result["request"] = json!(request.to_json());
         request.outcome().inspect_err(|_| session.format.print(&result, || request.to_text()))?;
         request.task.context("the recoding has begun; run the same command again to watch it")?
     };

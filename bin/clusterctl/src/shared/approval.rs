@@ -10,7 +10,7 @@ use proto::wire::change_request::Change;
 use proto::wire::command::Action;
 use proto::wire::{ChangeRequest, SignedChange, Task};
 use proto::{ErrorCode, MetaId, Timestamp};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::output::note;
 use super::question::{ask, is_script};
@@ -116,12 +116,15 @@ impl Request {
         self.signed.number
     }
 
-    pub(crate) fn to_json(&self) -> Value {
-        json!({
-            "request": self.signed.number, "change": self.change.to_string(), "signed_by": self.signed.signers(),
-            "done": self.signed.is_done(), "lapses_ms": self.expires.as_millis(),
-            "task": self.task.as_ref().map(|task| task.id),
-        })
+    pub(crate) fn to_json(&self) -> RequestJson {
+        RequestJson {
+            request: self.signed.number,
+            change: self.change.to_string(),
+            signed_by: self.signed.signers().into_iter().map(str::to_owned).collect(),
+            done: self.signed.is_done(),
+            lapses_ms: self.expires.as_millis(),
+            task: self.task.as_ref().map(|task| task.id),
+        }
     }
 
     pub(crate) fn to_text(&self) -> String {
@@ -168,6 +171,17 @@ impl Request {
         session.format.print(&self.to_json(), || self.to_text());
         self.outcome()
     }
+}
+
+/// A signed request.
+#[derive(Serialize)]
+pub(crate) struct RequestJson {
+    request: u32,
+    change: String,
+    signed_by: Vec<String>,
+    done: bool,
+    lapses_ms: u64,
+    task: Option<u32>,
 }
 
 /// Finds the task that a request has begun. The work goes on, so a failure of this query must not fail the command.

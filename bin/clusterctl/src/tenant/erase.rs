@@ -188,7 +188,7 @@ async fn request(
     confirm_plan(session, arguments.pace.yes, &plan.text(), "erase the keys?")?;
     let (request, mut value) =
         (Request::sign_once(session, &admin, change).await?, plan.to_json("requested"));
-    value["request"] = request.to_json();
+    value["request"] = json!(request.to_json());
     session.format.print(&value, || request.to_text());
     request.outcome()
 }

@@ -54,7 +54,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     confirm_plan(session, arguments.yes, &text, "destroy them for good?")?;
     let change = Change::PurgeDeleted(wire::PurgeDeleted { tenant: name.to_string(), until_ms });
     let request = Request::sign(session, &admin, change, true).await?;
-    value["request"] = request.to_json();
+    value["request"] = json!(request.to_json());
     session.format.print(&value, || request.to_text());
     request.outcome()
 }

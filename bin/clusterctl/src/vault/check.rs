@@ -139,13 +139,23 @@ fn report(session: &Session, vault: &VaultState, state: &CheckState, is_drill: b
         .unwrap_or(0);
     let missing: Vec<_> = vault.heads.keys().map(ToString::to_string).collect();
     let gaps: u64 = vault.points.values().map(|point| point.missing).sum();
-    let value = json!({
-        "buckets": buckets, "oldest_point_ms": oldest_ms, "versions": state.versions, "bytes": state.bytes,
-        "versions_read": state.versions_read, "bytes_read": state.bytes_read, "decrypted": state.decrypted,
-        "access_keys": state.access_keys, "with_customer_keys": state.with_customer_keys, "faults": state.faults,
-        "findings": state.findings, "without_point": missing, "tenant_keys": state.tenant_keys, "erased": state.erased,
-        "missing": gaps,
-    });
+    let value = CheckJson {
+        buckets,
+        oldest_point_ms: oldest_ms,
+        versions: state.versions,
+        bytes: state.bytes,
+        versions_read: state.versions_read,
+        bytes_read: state.bytes_read,
+        decrypted: state.decrypted,
+        access_keys: state.access_keys,
+        with_customer_keys: state.with_customer_keys,
+        faults: state.faults,
+        findings: state.findings.clone(),
+        without_point: missing.clone(),
+        tenant_keys: state.tenant_keys,
+        erased: state.erased,
+        missing: gaps,
+    };
     session.format.print(&value, || {
         let mut lines = vec![
             format!(
@@ -181,6 +191,26 @@ fn report(session: &Session, vault: &VaultState, state: &CheckState, is_drill: b
         });
         lines.join("\n")
     });
+}
+
+/// The reply of `vault verify` and `vault drill`.
+#[derive(Serialize)]
+struct CheckJson {
+    buckets: u64,
+    oldest_point_ms: u64,
+    versions: u64,
+    bytes: u64,
+    versions_read: u64,
+    bytes_read: u64,
+    decrypted: u64,
+    access_keys: u64,
+    with_customer_keys: u64,
+    faults: u64,
+    findings: Vec<String>,
+    without_point: Vec<String>,
+    tenant_keys: u64,
+    erased: u64,
+    missing: u64,
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use keys::KeyId;
 use os::Host;
 use proto::TenantName;
 use proto::wire::TenantKey;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::labelled;
@@ -93,7 +93,15 @@ impl MissingKeys {
         found.chain(revived).chain(failures).map(|line| format!("\n{line}")).collect()
     }
 
-    pub(super) fn to_json(&self) -> Value {
-        json!({ "added": self.found.len(), "revived": self.revived, "failures": self.failures })
+    pub(super) fn to_json(&self) -> KeysJson {
+        KeysJson { added: self.found.len(), revived: self.revived.clone(), failures: self.failures.clone() }
     }
+}
+
+/// The tenant keys that a restore brings from the vault.
+#[derive(Serialize)]
+pub(super) struct KeysJson {
+    added: usize,
+    revived: Vec<String>,
+    failures: Vec<String>,
 }

@@ -9,7 +9,7 @@ use ::vault::Puller;
 use anyhow::ensure;
 use daemon::config::Log;
 use proto::Identity;
-use serde_json::json;
+use serde::Serialize;
 
 use super::Bandwidth;
 use super::service::Service;
@@ -73,10 +73,19 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     bar.finish_and_clear();
     let list: Vec<_> = failed
         .iter()
-        .map(|(name, reason)| json!({ "tenant": name.tenant, "bucket": name.bucket, "reason": reason }))
+        .map(|(name, reason)| FailureJson {
+            tenant: name.tenant.clone(),
+            bucket: name.bucket.clone(),
+            reason: reason.clone(),
+        })
         .collect();
     session.format.print(
-        &json!({ "buckets": buckets, "bytes_copied": link.bytes(), "failed": list, "missing": missing.values().sum::<u64>() }),
+        &RoundJson {
+            buckets,
+            bytes_copied: link.bytes(),
+            failed: list,
+            missing: missing.values().sum::<u64>(),
+        },
         || {
             let done = buckets.saturating_sub(failed.keys().filter(|name| name.is_bucket()).count() as u64);
             let (bytes, time) = (size(link.bytes()), duration(began.elapsed().as_secs()));
@@ -85,12 +94,34 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
                 count(buckets, "bucket")
             );
             let result = missing.iter().fold(result, |text, (name, versions)| {
-                format!("{text}\nthe point of {name} lacks {} that the source cannot read", count(*versions, "version"))
+                format!(
+                    "{text}\nthe point of {name} lacks {} that the source cannot read",
+                    count(*versions, "version")
+                )
             });
-            failed.iter().fold(result, |text, (name, reason)| format!("{text}\nno new point for {name}: {reason}"))
+            failed
+                .iter()
+                .fold(result, |text, (name, reason)| format!("{text}\nno new point for {name}: {reason}"))
         },
     );
     let missing_before = missing_before.unwrap_or_default();
     let has_new_gap = missing.iter().any(|(name, versions)| Some(versions) > missing_before.get(name));
     Ok(if failed.is_empty() && !has_new_gap { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// The reply of `vault pull --once`.
+#[derive(Serialize)]
+struct RoundJson {
+    buckets: u64,
+    bytes_copied: u64,
+    failed: Vec<FailureJson>,
+    missing: u64,
+}
+
+/// A bucket that has got no new point.
+#[derive(Serialize)]
+struct FailureJson {
+    tenant: String,
+    bucket: String,
+    reason: String,
 }

@@ -11,11 +11,12 @@ use proto::text::quoted;
 use proto::time::Period;
 use proto::wire::{self, Collection, Point};
 use proto::{BucketName, ErrorCode, ProfileName, Timestamp, printable};
-use serde_json::json;
+use serde::Serialize;
 
 use super::Bandwidth;
 use super::follow::only_profile;
-use super::keys::MissingKeys;
+use super::keys::{KeysJson, MissingKeys};
+use super::status::PointJson;
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::{applied_settings, differences, refuse_later_settings};
 use crate::shared::output::{count, exact_time, labelled, note, size};
@@ -89,13 +90,18 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let mut lines = plan_lines(&restore, point.as_ref(), bucket.as_ref(), &plan).await?;
     lines.extend(then.iter().flat_map(|then| left_behind(&restore, then, bucket.as_ref())));
     let text = lines.join("\n") + &keys.text();
-    let to_json = |counts: &RestoreCounts| {
-        json!({
-            "point": point.as_ref().map(super::status::point_json), "dry_run": arguments.dry_run,
-            "objects": counts.restored.versions, "bytes": counts.restored.bytes, "equal": counts.equal, "newer": counts.newer,
-            "failed": counts.failed, "failures": counts.failures, "tenant_keys": keys.to_json(),
-            "unreadable": counts.unreadable, "relocked": counts.relocked,
-        })
+    let to_json = |counts: &RestoreCounts| RestoreJson {
+        point: point.as_ref().map(super::status::point_json),
+        dry_run: arguments.dry_run,
+        objects: counts.restored.versions,
+        bytes: counts.restored.bytes,
+        equal: counts.equal,
+        newer: counts.newer,
+        failed: counts.failed,
+        failures: counts.failures.clone(),
+        tenant_keys: keys.to_json(),
+        unreadable: counts.unreadable,
+        relocked: counts.relocked,
     };
     let compared = then
         .as_ref()
@@ -130,6 +136,22 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         );
     }
     Ok(if done.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// The reply of `vault restore`: the plan or the result.
+#[derive(Serialize)]
+struct RestoreJson {
+    point: Option<PointJson>,
+    dry_run: bool,
+    objects: u64,
+    bytes: u64,
+    equal: u64,
+    newer: u64,
+    failed: u64,
+    failures: Vec<String>,
+    tenant_keys: KeysJson,
+    unreadable: u64,
+    relocked: u64,
 }
 
 async fn prepare(session: &Session, arguments: &Arguments) -> anyhow::Result<(Restore<Host>, Option<Point>)> {

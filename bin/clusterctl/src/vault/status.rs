@@ -10,7 +10,7 @@ use proto::text::hex;
 use proto::time::Period;
 use proto::wire::{self, BucketPoint, Collection, CopyStatus, SitePhase, SitesStatus, VaultRow};
 use proto::{BucketName, Timestamp, printable};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::exit::EXIT_NOT_WHOLE;
 use crate::shared::output::{Format, PagedTable, count, duration, exact_time, line, size};
@@ -226,40 +226,106 @@ impl Report<'_> {
     }
 }
 
-fn to_json(sites: &SitesStatus, vault: &VaultState) -> Value {
+fn to_json(sites: &SitesStatus, vault: &VaultState) -> StatusJson {
     let time = |time_ms: u64| Some(time_ms).filter(|time_ms| *time_ms != 0);
     let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
     let point = |point: &BucketPoint| {
         let head = vault.heads.get(&Collection::new(&point.tenant, &point.bucket));
         let behind = head.map(versions_behind);
-        json!({
-            "tenant": point.tenant, "bucket": text(&point.bucket), "point_ms": time(point.point_ms), "trouble": text(&point.trouble),
-            "bytes_to_copy": behind.map(|behind| behind.bytes), "missing": head.map(|head| head.missing),
-        })
+        BucketPointJson {
+            tenant: point.tenant.clone(),
+            bucket: text(&point.bucket),
+            point_ms: time(point.point_ms),
+            trouble: text(&point.trouble),
+            bytes_to_copy: behind.map(|behind| behind.bytes),
+            missing: head.map(|head| head.missing),
+        }
     };
     let copy = |copy: &CopyStatus| {
         let (tenants, points): (Vec<_>, Vec<_>) =
-            copy.points.iter().map(point).partition(|it| it["bucket"].is_null());
-        json!({
-            "vault": text(&copy.vault), "reported_ms": time(copy.reported_ms), "buckets": copy.buckets, "points": points,
-            "tenant_settings": tenants,
-        })
+            copy.points.iter().map(point).partition(|it| it.bucket.is_none());
+        CopyJson {
+            vault: text(&copy.vault),
+            reported_ms: time(copy.reported_ms),
+            buckets: copy.buckets,
+            points,
+            tenant_settings: tenants,
+        }
     };
-    let alarm = |it: &wire::TenantCopy| {
-        json!({
-            "tenant": it.tenant, "mass_change_ms": time(it.mass_change_ms), "conflict_ms": time(it.conflict_ms),
-            "conflict": text(&it.conflict), "gap_ms": time(it.gap_ms), "gap": text(&it.gap),
-        })
+    let alarm = |it: &wire::TenantCopy| AlarmJson {
+        tenant: it.tenant.clone(),
+        mass_change_ms: time(it.mass_change_ms),
+        conflict_ms: time(it.conflict_ms),
+        conflict: text(&it.conflict),
+        gap_ms: time(it.gap_ms),
+        gap: text(&it.gap),
     };
     let (row, pull) = (&vault.row, vault.row.pull.clone().unwrap_or_default());
-    json!({
-        "phase": row.phase().as_str_name().trim_start_matches("SITE_PHASE_").to_ascii_lowercase(), "time_ms": vault.time_ms,
-        "source": vault.source().map(|source| hex(&source.cluster_id)), "keep_ms": row.follow.as_ref().map(|it| it.keep_ms),
-        "paused": pull.other_source.is_some(), "trouble": text(&pull.trouble), "overflowing": pull.overflowing,
-        "bytes_per_s": pull.bytes_per_s, "drill_ms": time(row.drill_ms), "undrilled_tenants": sites.undrilled_tenants,
-        "only_history": Vec::from_iter(former_buckets(vault).map(ToString::to_string)),
-        "copies": Vec::from_iter(sites.copies.iter().map(copy)), "alarms": Vec::from_iter(sites.alarms.iter().map(alarm)),
-    })
+    StatusJson {
+        phase: row.phase().as_str_name().trim_start_matches("SITE_PHASE_").to_ascii_lowercase(),
+        time_ms: vault.time_ms,
+        source: vault.source().map(|source| hex(&source.cluster_id)),
+        keep_ms: row.follow.as_ref().map(|it| it.keep_ms),
+        paused: pull.other_source.is_some(),
+        trouble: text(&pull.trouble),
+        overflowing: pull.overflowing.clone(),
+        bytes_per_s: pull.bytes_per_s,
+        drill_ms: time(row.drill_ms),
+        undrilled_tenants: sites.undrilled_tenants,
+        only_history: Vec::from_iter(former_buckets(vault).map(ToString::to_string)),
+        copies: Vec::from_iter(sites.copies.iter().map(copy)),
+        alarms: Vec::from_iter(sites.alarms.iter().map(alarm)),
+    }
+}
+
+/// The reply of `vault status`.
+#[derive(Serialize)]
+struct StatusJson {
+    phase: String,
+    time_ms: u64,
+    source: Option<String>,
+    keep_ms: Option<u64>,
+    paused: bool,
+    trouble: Option<String>,
+    overflowing: Vec<String>,
+    bytes_per_s: u64,
+    drill_ms: Option<u64>,
+    undrilled_tenants: u64,
+    only_history: Vec<String>,
+    copies: Vec<CopyJson>,
+    alarms: Vec<AlarmJson>,
+}
+
+/// The alarms of a tenant.
+#[derive(Serialize)]
+struct AlarmJson {
+    tenant: String,
+    mass_change_ms: Option<u64>,
+    conflict_ms: Option<u64>,
+    conflict: Option<String>,
+    gap_ms: Option<u64>,
+    gap: Option<String>,
+}
+
+/// The copy in one vault.
+#[derive(Serialize)]
+struct CopyJson {
+    vault: Option<String>,
+    reported_ms: Option<u64>,
+    buckets: u64,
+    points: Vec<BucketPointJson>,
+    tenant_settings: Vec<BucketPointJson>,
+}
+
+/// The recovery point of a bucket, or of a tenant's settings if it names no bucket.
+#[derive(Serialize)]
+struct BucketPointJson {
+    tenant: String,
+    bucket: Option<String>,
+    point_ms: Option<u64>,
+    trouble: Option<String>,
+    bytes_to_copy: Option<u64>,
+    missing: Option<u64>,
 }
 
 pub(super) async fn points(session: &Session, bucket: &BucketName) -> anyhow::Result<()> {
@@ -305,12 +371,29 @@ pub(super) fn content(point: &wire::Point) -> String {
     }
 }
 
-pub(super) fn point_json(point: &wire::Point) -> Value {
+pub(super) fn point_json(point: &wire::Point) -> PointJson {
     let summary = point.summary();
-    json!({
-        "point": point.number, "completed_ms": point.completed_ms, "time_ms": point.time_ms, "proven": !point.is_unproven,
-        "versions": summary.versions, "bytes": summary.bytes, "digest": hex(&summary.digest),
-    })
+    PointJson {
+        point: point.number,
+        completed_ms: point.completed_ms,
+        time_ms: point.time_ms,
+        proven: !point.is_unproven,
+        versions: summary.versions,
+        bytes: summary.bytes,
+        digest: hex(&summary.digest),
+    }
+}
+
+/// A recovery point.
+#[derive(Serialize)]
+pub(super) struct PointJson {
+    point: u64,
+    completed_ms: u64,
+    time_ms: u64,
+    proven: bool,
+    versions: u64,
+    bytes: u64,
+    digest: String,
 }
 
 pub(super) async fn audit(session: &Session) -> anyhow::Result<()> {

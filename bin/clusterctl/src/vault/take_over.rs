@@ -9,9 +9,10 @@ use os::Host;
 use proto::wire::change_request::Change;
 use proto::wire::{self, CopyHead, Point, SitePhase};
 use proto::{Timestamp, printable};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use crate::shared::approval::Request;
+use super::status::PointJson;
+use crate::shared::approval::{Request, RequestJson};
 use crate::shared::arguments::parse_time;
 use crate::shared::output::{count, exact_time, note, size, table};
 use crate::shared::question::ask;
@@ -71,11 +72,12 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     ask(session, arguments.yes, "take over?", "add --yes")?;
     let change = Change::TakeOver(wire::TakeOver { is_final: is_final && vault.has_guards(), ..take_over });
     let request = Request::sign(session, &cluster.admin(), change, true).await?;
-    value["request"] = request.to_json();
+    value.request = Some(request.to_json());
     let mut text = request.to_text();
     if request.outcome().is_ok() {
         let walk = super::watch(&cluster).await?.walk.unwrap_or_default();
-        (value["versions"], value["skipped"]) = (walk.versions_done.into(), walk.versions_skipped.into());
+        value.versions = Some(walk.versions_done);
+        value.skipped = Some(walk.versions_skipped);
         text = format!(
             "this site serves now, with {}\nnext: stop the puller, start the gateways with the source's sealing key, change DNS, and issue new certificates to services\n\
              to check that the sealing key fits: clusterctl s3 sealing-key status",
@@ -136,7 +138,7 @@ async fn plan(
     cluster: &Cluster<Host>,
     vault: &VaultState,
     take_over: wire::TakeOver,
-) -> anyhow::Result<(Value, String)> {
+) -> anyhow::Result<(TakeOverJson, String)> {
     let is_final = take_over.is_final;
     let (mut values, mut rows) = (Vec::new(), Vec::new());
     for (name, head) in vault.heads.iter().filter(|(name, _)| !name.is_audit()) {
@@ -153,7 +155,12 @@ async fn plan(
                 loss.clone(),
             ]);
         }
-        values.push(json!({ "tenant": name.tenant, "bucket": name.bucket, "point": point.map(super::status::point_json), "loss": loss }));
+        values.push(BucketJson {
+            tenant: name.tenant.clone(),
+            bucket: name.bucket.clone(),
+            point: point.map(super::status::point_json),
+            loss,
+        });
     }
     let mut text = table(&["bucket", "point", "versions", "size", "lost"], &[1, 2, 3], rows)
         + "\nAll open uploads are lost.";
@@ -162,7 +169,32 @@ async fn plan(
     }
     let warnings = super::warnings::of_take_over(cluster, vault, take_over).await?;
     text.extend(warnings.iter().map(|warning| format!("\n{}", printable(warning))));
-    Ok((json!({ "buckets": values, "warnings": warnings }), text))
+    Ok((TakeOverJson { buckets: values, warnings, request: None, versions: None, skipped: None }, text))
+}
+
+/// The reply of `vault take-over`.
+#[derive(Serialize)]
+struct TakeOverJson {
+    buckets: Vec<BucketJson>,
+    warnings: Vec<String>,
+    /// Absent in a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    request: Option<RequestJson>,
+    /// Absent until the take-over has ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    versions: Option<u64>,
+    /// Absent until the take-over has ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    skipped: Option<u64>,
+}
+
+/// The point with which a bucket goes on, and the changes that it loses.
+#[derive(Serialize)]
+struct BucketJson {
+    tenant: String,
+    bucket: String,
+    point: Option<PointJson>,
+    loss: String,
 }
 
 fn loss(head: &CopyHead, point: Option<&Point>, is_final: bool) -> String {
