@@ -8,7 +8,8 @@ use std::process::ExitCode;
 use monitor::health::{Problem, Subject, not_known, notices};
 use monitor::sites::{common_point_ms, copies, is_behind, vault_name};
 use proto::{Timestamp, printable, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use crate::shared::exit::EXIT_NOT_WHOLE;
 use crate::shared::output::{count, duration, table, view};
@@ -24,15 +25,29 @@ pub(crate) async fn run(session: &Session) -> anyhow::Result<ExitCode> {
     let status = admin.status().await?;
     let notices = notices(&status, &admin.tenants().await?);
     let (problems, not_known) = (problems(session, &status)?, not_known(&status));
-    let json = json!({
-        "view_of": status.leader_id, "term": status.term,
-        "healthy": problems.is_empty() && not_known.is_empty(),
-        "problems": problems.iter().map(Problem::to_json).collect::<Value>(), "not_known": not_known,
-        "notices": notices.iter().map(Problem::to_json).collect::<Value>(),
-        "vaults": vaults_json(&status),
-    });
+    let json = HealthJson {
+        view_of: status.leader_id,
+        term: status.term,
+        healthy: problems.is_empty() && not_known.is_empty(),
+        problems: problems.iter().map(Problem::to_json).collect(),
+        not_known: not_known.clone(),
+        notices: notices.iter().map(Problem::to_json).collect(),
+        vaults: vaults_json(&status),
+    };
     session.format.print(&json, || text(&status, &problems, &not_known) + &advice(&notices));
     Ok(if problems.is_empty() { ExitCode::SUCCESS } else { EXIT_NOT_WHOLE.into() })
+}
+
+/// The reply of `health`.
+#[derive(Serialize)]
+struct HealthJson {
+    view_of: u64,
+    term: u64,
+    healthy: bool,
+    problems: Vec<Value>,
+    not_known: Vec<String>,
+    notices: Vec<Value>,
+    vaults: Vec<VaultJson>,
 }
 
 /// The problems of the cluster and of the caller's certificate, which is named only once.
@@ -97,22 +112,44 @@ pub(crate) fn recovery_points(status: &wire::GetStatusReply) -> impl Iterator<It
 }
 
 /// The recovery point of each bucket in each vault. A missing value is `null`.
-pub(crate) fn vaults_json(status: &wire::GetStatusReply) -> Value {
+pub(crate) fn vaults_json(status: &wire::GetStatusReply) -> Vec<VaultJson> {
     let time = |time_ms: u64| Some(time_ms).filter(|time_ms| *time_ms > 0);
     let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
-    let point = |point: &wire::BucketPoint| {
-        json!({
-            "tenant": point.tenant, "bucket": text(&point.bucket), "point_ms": time(point.point_ms),
-            "behind": is_behind(point, status.cluster_time_ms), "trouble": text(&point.trouble),
-        })
+    let point = |point: &wire::BucketPoint| PointJson {
+        tenant: point.tenant.clone(),
+        bucket: text(&point.bucket),
+        point_ms: time(point.point_ms),
+        behind: is_behind(point, status.cluster_time_ms),
+        trouble: text(&point.trouble),
     };
-    let copy = |copy: &wire::CopyStatus| {
-        json!({
-            "vault": text(&copy.vault), "reported_ms": time(copy.reported_ms), "point_ms": common_point_ms(status, copy),
-            "buckets": copy.buckets, "points": copy.points.iter().map(point).collect::<Value>(),
-        })
+    let copy = |copy: &wire::CopyStatus| VaultJson {
+        vault: text(&copy.vault),
+        reported_ms: time(copy.reported_ms),
+        point_ms: common_point_ms(status, copy),
+        buckets: copy.buckets,
+        points: copy.points.iter().map(point).collect(),
     };
     copies(status).map(copy).collect()
+}
+
+/// The copy in one vault.
+#[derive(Serialize)]
+pub(crate) struct VaultJson {
+    vault: Option<String>,
+    reported_ms: Option<u64>,
+    point_ms: Option<u64>,
+    buckets: u64,
+    points: Vec<PointJson>,
+}
+
+/// The recovery point of a bucket in a vault.
+#[derive(Serialize)]
+struct PointJson {
+    tenant: String,
+    bucket: Option<String>,
+    point_ms: Option<u64>,
+    behind: bool,
+    trouble: Option<String>,
 }
 
 /// The lines of the notices, each after a line break.
@@ -125,7 +162,13 @@ pub(crate) fn advice(notices: &[Problem]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    fn vaults_json(status: &wire::GetStatusReply) -> Value {
+        json!(super::vaults_json(status))
+    }
 
     /// The copy has a time only if its buckets have points.
     #[test]

@@ -4,18 +4,20 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use proof::SignedReport;
 use proto::limits::{FORMER_PROFILE_MS, RECODE_KEEP_MS};
 use proto::time::Period;
 use proto::wire::change_request::Change;
 use proto::{BucketName, ProfileName, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::prove;
-use crate::shared::approval::Request;
+use crate::shared::approval::{Request, RequestJson};
+use crate::shared::json::ToleranceJson;
 use crate::shared::output::{count, duration, labelled, size, tolerance};
 use crate::shared::question::ask;
 use crate::shared::session::Session;
-use crate::task::{self, TaskOptions, watch};
+use crate::task::{self, TaskJson, TaskOptions, watch};
 
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("data").required(true))]
@@ -88,13 +90,13 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let tasks = admin.tasks().await?;
     let mut running =
         tasks.tasks.iter().filter(|task| task.is_active()).filter_map(|task| Some((task, task.recode()?)));
-    let mut result = json!({ "plan": null, "request": null, "task": null, "proof": null });
+    let mut result = RecodeJson { plan: None, request: None, task: None, proof: None };
     let task = if let Some((task, signed)) = running.find(|(_, signed)| signed.subject() == order.subject()) {
         arguments.check_running(task, signed)?;
         task.clone()
     } else {
         let plan = admin.plan_recode(order.clone()).await?;
-        result["plan"] = plan_json(&order, &plan);
+        result.plan = Some(plan_json(&order, &plan));
         if options.dry_run {
             session.format.print(&result, || plan_text(&order, &plan));
             return Ok(ExitCode::SUCCESS);
@@ -107,13 +109,13 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         );
         ask(session, options.yes, "recode this data?", "read the plan with --dry-run, then add --yes")?;
         let request = Request::sign_once(session, &admin, Change::Recode(order)).await?;
-        result["request"] = json!(request.to_json());
+        result.request = Some(request.to_json());
         request.outcome().inspect_err(|_| session.format.print(&result, || request.to_text()))?;
         request.task.context("the recoding has begun; run the same command again to watch it")?
     };
     if options.dry_run || options.no_wait {
         let pace = task::pace(&tasks, task.id);
-        result["task"] = task::to_json(&task, pace);
+        result.task = Some(task::to_json(&task, pace));
         session.format.print(&result, || {
             format!(
                 "task {}\nfor the proof at its end: clusterctl prove --recoding {}",
@@ -123,8 +125,19 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         });
         return Ok(ExitCode::SUCCESS);
     }
-    result["task"] = task::to_json(&watch(session, &admin, task.id).await?, None);
-    prove::after_recoding(session, task.id, arguments.report.as_deref(), result).await
+    result.task = Some(task::to_json(&watch(session, &admin, task.id).await?, None));
+    let signed = prove::after_recoding(session, task.id).await?;
+    result.proof = Some(&signed);
+    Ok(prove::conclude(session, &signed, arguments.report.as_deref(), &result))
+}
+
+/// The reply of `recode`. The steps that the command has not taken are `null`.
+#[derive(Serialize)]
+struct RecodeJson<'a> {
+    plan: Option<PlanJson>,
+    request: Option<RequestJson>,
+    task: Option<TaskJson>,
+    proof: Option<&'a SignedReport>,
 }
 
 /// The seconds until the task may end. Each time that the room is used up, the task waits for old shards to go. `None` if
@@ -150,14 +163,36 @@ fn seconds(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> Option<u64> {
     None
 }
 
-fn plan_json(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> Value {
+fn plan_json(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> PlanJson {
     let [before, after] = [plan.tolerance_before, plan.tolerance_after]
-        .map(|it| it.map(|it| json!({ "disks": it.disks, "nodes": it.nodes, "racks": it.racks })));
-    json!({
-        "bytes": plan.bytes, "buckets": plan.buckets, "stored_before_bytes": plan.stored_before_bytes,
-        "stored_after_bytes": plan.stored_after_bytes, "room_bytes": plan.room_bytes, "tolerates_before": before,
-        "tolerates_after": after, "weaker": plan.is_weaker, "bytes_per_s": plan.bytes_per_s, "seconds": seconds(order, plan),
-    })
+        .map(|it| it.map(|it| ToleranceJson { disks: it.disks, nodes: it.nodes, racks: it.racks }));
+    PlanJson {
+        bytes: plan.bytes,
+        buckets: plan.buckets,
+        stored_before_bytes: plan.stored_before_bytes,
+        stored_after_bytes: plan.stored_after_bytes,
+        room_bytes: plan.room_bytes,
+        tolerates_before: before,
+        tolerates_after: after,
+        weaker: plan.is_weaker,
+        bytes_per_s: plan.bytes_per_s,
+        seconds: seconds(order, plan),
+    }
+}
+
+/// The work that a recoding would do.
+#[derive(Serialize)]
+struct PlanJson {
+    bytes: u64,
+    buckets: u32,
+    stored_before_bytes: u64,
+    stored_after_bytes: u64,
+    room_bytes: u64,
+    tolerates_before: Option<ToleranceJson>,
+    tolerates_after: Option<ToleranceJson>,
+    weaker: bool,
+    bytes_per_s: u64,
+    seconds: Option<u64>,
 }
 
 fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {

@@ -2,11 +2,11 @@
 
 use monitor::summary::served_disks;
 use proto::{DiskId, NodeId, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::output::{duration, size, table, time};
 use crate::shared::session::Session;
-use crate::task::{self, TaskOptions};
+use crate::task::{self, TaskJson, TaskOptions};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -46,26 +46,59 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
 async fn status(session: &Session) -> anyhow::Result<()> {
     let admin = session.admin().await?;
     let (status, tasks) = (admin.status().await?, admin.tasks().await?);
-    let disks: Value = served_disks(&status).map(|(disk, status)| to_json(disk, status)).collect();
+    let disks = served_disks(&status).map(|(disk, status)| to_json(disk, status)).collect();
     let pace = |scrub: &wire::Task| task::pace(&tasks, scrub.id);
     let scrubs = task::scrubs(&tasks);
-    let under_way: Value = scrubs.iter().map(|scrub| task::to_json(scrub, pace(scrub))).collect();
+    let under_way = scrubs.iter().map(|scrub| task::to_json(scrub, pace(scrub))).collect();
     let lines = || scrubs.iter().map(|scrub| format!("task {}", task::line(scrub, pace(scrub)))).collect();
-    session.format.print(&json!({ "disks": disks, "tasks": under_way }), || text(&status, lines()));
+    session.format.print(&StatusJson { disks, tasks: under_way }, || text(&status, lines()));
     Ok(())
 }
 
-fn to_json(disk: &wire::Disk, status: &wire::DiskStatus) -> Value {
+/// The reply of `scrub status`.
+#[derive(Serialize)]
+struct StatusJson {
+    disks: Vec<DiskJson>,
+    tasks: Vec<TaskJson>,
+}
+
+fn to_json(disk: &wire::Disk, status: &wire::DiskStatus) -> DiskJson {
     let report = status.report.clone().unwrap_or_default();
     let scrub = report.scrub.clone().unwrap_or_default();
     let known = |ms: u64| (ms != 0).then_some(ms);
-    json!({
-        "id": disk.id, "node": disk.node, "name": disk.name, "task": (scrub.task != 0).then_some(scrub.task),
-        "groups_total": scrub.groups_total, "groups_done": scrub.groups_done,
-        "bytes_total": scrub.bytes_total, "bytes_done": scrub.bytes_done, "bytes_per_s": scrub.bytes_per_s,
-        "whole_since_ms": known(report.verified_since_ms), "parity_since_ms": known(scrub.parity_since_ms),
-        "damaged_extents": disk.damaged_shards, "contradictions": scrub.contradictions,
-    })
+    DiskJson {
+        id: disk.id,
+        node: disk.node,
+        name: disk.name.clone(),
+        task: (scrub.task != 0).then_some(scrub.task),
+        groups_total: scrub.groups_total,
+        groups_done: scrub.groups_done,
+        bytes_total: scrub.bytes_total,
+        bytes_done: scrub.bytes_done,
+        bytes_per_s: scrub.bytes_per_s,
+        whole_since_ms: known(report.verified_since_ms),
+        parity_since_ms: known(scrub.parity_since_ms),
+        damaged_extents: disk.damaged_shards,
+        contradictions: scrub.contradictions,
+    }
+}
+
+/// The progress of the scrub on one disk.
+#[derive(Serialize)]
+struct DiskJson {
+    id: u32,
+    node: u32,
+    name: String,
+    task: Option<u32>,
+    groups_total: u32,
+    groups_done: u32,
+    bytes_total: u64,
+    bytes_done: u64,
+    bytes_per_s: u64,
+    whole_since_ms: Option<u64>,
+    parity_since_ms: Option<u64>,
+    damaged_extents: u32,
+    contradictions: u64,
 }
 
 fn text(status: &wire::GetStatusReply, mut lines: Vec<String>) -> String {
@@ -109,7 +142,13 @@ fn row(disk: &wire::Disk, status: &wire::DiskStatus) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
+
+    fn to_json(disk: &wire::Disk, status: &wire::DiskStatus) -> Value {
+        json!(super::to_json(disk, status))
+    }
 
     /// A disk that a task reads has an estimate. For a disk that was never read completely, the state is not known.
     #[test]

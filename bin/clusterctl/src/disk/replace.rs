@@ -12,15 +12,15 @@ use anyhow::bail;
 use client::Admin;
 use os::Host;
 use proto::{DiskId, NodeId, wire};
-use serde_json::json;
+use serde::Serialize;
 use wire::{Duty, TaskKind};
 
 use super::device;
 use crate::shared::output::{count, health};
 use crate::shared::session::Session;
 use crate::task::begin::begin_or_find;
-use crate::task::moved::{MoveOptions, MoveProof};
-use crate::task::{to_json, watch};
+use crate::task::moved::{MoveOptions, MoveProof, ProofJson};
+use crate::task::{TaskJson, to_json, watch};
 
 /// The interval between two checks.
 const POLL: Duration = Duration::from_secs(1);
@@ -62,7 +62,7 @@ pub(crate) async fn replace(
         };
         is_new = plan.is_some();
         if options.no_wait {
-            session.format.print(&json!({ "task": to_json(&begun, None) }), || {
+            session.format.print(&UnfinishedJson { task: Some(to_json(&begun, None)) }, || {
                 format!("step 1 continues in the cluster; to watch it and continue: clusterctl disk replace {disk}")
             });
             return Ok(());
@@ -79,7 +79,7 @@ pub(crate) async fn replace(
         None => format!("disk {disk} has no slots any more, and is retired: replace it now (steps 2 and 3)"),
     };
     if options.no_wait || options.dry_run {
-        session.format.print(&json!({ "task": null }), || state);
+        session.format.print(&UnfinishedJson { task: None }, || state);
         return Ok(());
     }
     session.say(&state);
@@ -88,12 +88,16 @@ pub(crate) async fn replace(
         never = &mut bay => match never {},
     };
     wait_for_redundancy(session, &admin).await?;
-    let mut json =
-        json!({ "disk": disk.0, "new_disk": new.id, "task": task.as_ref().map(|task| to_json(task, None)) });
-    let proof = match proof {
-        Some(proof) => proof.finish(session, &admin, is_new, &mut json).await,
-        None => String::new(),
+    let mut json = ReplacedJson {
+        disk: disk.0,
+        new_disk: new.id,
+        task: task.as_ref().map(|task| to_json(task, None)),
+        proof: None,
     };
+    if let Some(proof) = proof {
+        json.proof = Some(proof.finish(session, &admin, is_new).await);
+    }
+    let proof = json.proof.as_ref().map(ProofJson::to_text).unwrap_or_default();
     session.format.print(&json, || {
         format!(
             "disk {disk} is replaced by disk {} ({} of node {}), and no shard is missing\nnext, to move slots to it: clusterctl \
@@ -102,6 +106,22 @@ pub(crate) async fn replace(
         ) + &proof
     });
     Ok(())
+}
+
+/// The reply at the end of the replacement.
+#[derive(Serialize)]
+struct ReplacedJson {
+    disk: u32,
+    new_disk: u32,
+    task: Option<TaskJson>,
+    #[serde(flatten)]
+    proof: Option<ProofJson>,
+}
+
+/// The reply of a command that does not wait for the new disk. A retired disk needs no task.
+#[derive(Serialize)]
+struct UnfinishedJson {
+    task: Option<TaskJson>,
 }
 
 /// The steps, and who does each: the operator, the cluster or this command.

@@ -114,36 +114,28 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
         ..Options::default()
     };
     let signed = make(session, options, Some(&file)).await?;
-    let status = conclude(session, &signed, report.as_deref(), &json!(signed));
+    let status = conclude(session, &signed, report.as_deref(), &signed);
     file.remove().unwrap_or_else(|error| output::complain(&error));
     Ok(status)
 }
 
-/// Makes the proof at the end of a recoding, and prints it as the field `proof` of `result`.
-pub(crate) async fn after_recoding(
-    session: &Session,
-    task: u32,
-    report: Option<&Path>,
-    mut result: serde_json::Value,
-) -> anyhow::Result<ExitCode> {
+/// Makes the proof at the end of a recoding.
+pub(crate) async fn after_recoding(session: &Session, task: u32) -> anyhow::Result<SignedReport> {
     let signed =
         make(session, Options { sample: Some(SAMPLE), recoding: Some(task), ..Options::default() }, None)
             .await;
-    let signed = signed
-        .with_context(|| format!("task {task} is done; for its proof: clusterctl prove --recoding {task}"))?;
-    result["proof"] = json!(signed);
-    Ok(conclude(session, &signed, report, &result))
+    signed.with_context(|| format!("task {task} is done; for its proof: clusterctl prove --recoding {task}"))
 }
 
 /// Saves and prints a new report.
-fn conclude(
+pub(crate) fn conclude(
     session: &Session,
     signed: &SignedReport,
     path: Option<&Path>,
-    value: &serde_json::Value,
+    reply: &impl Serialize,
 ) -> ExitCode {
     let is_saved = save(signed, path);
-    session.format.print(value, || text::of(&signed.report));
+    session.format.print(reply, || text::of(&signed.report));
     match signed.report.verdict {
         Verdict::Passed if !is_saved => ExitCode::FAILURE,
         verdict => exit_status(verdict),
@@ -231,7 +223,7 @@ fn verify(session: &Session, file: &Path, ca: Option<PathBuf>) -> anyhow::Result
             || format!("it was changed, or {} is not the authority of its cluster", ca.display()),
         )?;
     ensure!(matches!(identity, Identity::Operator(_)), "it is signed by {identity}, and not by an operator");
-    session.format.print(&json!(signed), || {
+    session.format.print(&signed, || {
         let report = text::of(&signed.report);
         format!("signature   genuine, by {identity} with certificate {serial}; revocations are not checked\n{report}")
     });

@@ -4,12 +4,13 @@ use anyhow::bail;
 use client::Admin;
 use os::Host;
 use proto::{BucketName, ByteSize, DiskId, NodeId, TenantName, printable, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 use wire::{Duty, TaskKind};
 
-use super::moved::{MoveOptions, MoveProof};
+use super::moved::{MoveOptions, MoveProof, ProofJson};
 use super::watch::watch;
-use super::{Deletion, Job, TaskOptions, to_json, unit};
+use super::{Deletion, Job, TaskJson, TaskOptions, to_json, unit};
 use crate::shared::approval;
 use crate::shared::output::{count, duration, size};
 use crate::shared::question::confirm_plan;
@@ -132,17 +133,22 @@ async fn run(
         return Ok(());
     };
     let ended = if options.no_wait { task } else { watch(session, &admin, task.id).await? };
-    let mut json = json!({ "plan": plan.as_ref().map(plan_json), "task": to_json(&ended, None) });
-    let proof = match proof {
-        Some(proof) => proof.finish(session, &admin, plan.is_some(), &mut json).await,
-        None => String::new(),
+    let mut json = ResultJson {
+        plan: plan.as_ref().map(plan_json),
+        task: to_json(&ended, None),
+        proof: None,
+        shards_missing: None,
     };
+    if let Some(proof) = proof {
+        json.proof = Some(proof.finish(session, &admin, plan.is_some()).await);
+    }
+    let proof = json.proof.as_ref().map(ProofJson::to_text).unwrap_or_default();
     // A scrub counts only the damage of the shards that exist.
     let mut lacks_shards = None;
     if ended.scrub.is_some() && !options.no_wait {
         lacks_shards =
             admin.status().await.ok().map(|status| status.groups_unreadable > 0 || status.slots_missing > 0);
-        json["shards_missing"] = lacks_shards.into();
+        json.shards_missing = Some(lacks_shards);
     }
     session.format.print(&json, || {
         if options.no_wait {
@@ -180,6 +186,18 @@ async fn run(
     Ok(())
 }
 
+/// The reply of a command that has begun a task, or has found it running.
+#[derive(Serialize)]
+struct ResultJson {
+    plan: Option<PlanJson>,
+    task: TaskJson,
+    #[serde(flatten)]
+    proof: Option<ProofJson>,
+    /// Only a scrub that has ended has this field. It is `null` if the cluster has not answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shards_missing: Option<Option<bool>>,
+}
+
 /// Shows the plan, asks, and begins the task, or finds a running task that does the same. Returns `None` after a dry run
 /// or a signed request, or if there is nothing to do.
 ///
@@ -197,7 +215,7 @@ pub(crate) async fn begin_or_find(
     if let Some(task) = asked.task {
         let task = follow_limit(admin, task, options).await?;
         if options.dry_run {
-            session.format.print(&json!({ "task": to_json(&task, None) }), || runs_already(&task));
+            session.format.print(&RunningJson { task: to_json(&task, None) }, || runs_already(&task));
             return Ok(None);
         }
         session.say(&runs_already(&task));
@@ -206,7 +224,7 @@ pub(crate) async fn begin_or_find(
     let plan = asked.plan.unwrap_or_default();
     let kind = TaskKind::try_from(begin.kind).unwrap_or_default();
     if options.dry_run {
-        session.format.print(&json!({ "plan": plan_json(&plan) }), || plan_text(kind, &plan));
+        session.format.print(&OnlyPlanJson { plan: plan_json(&plan) }, || plan_text(kind, &plan));
     }
     let may_wait = matches!(kind, TaskKind::FailDisk | TaskKind::ReplaceDisk);
     if !plan.shortage.is_empty() && !may_wait {
@@ -216,11 +234,11 @@ pub(crate) async fn begin_or_find(
         return Ok(None);
     }
     if kind == TaskKind::Rebalance && plan.slots == 0 {
-        session.format.print(&json!({ "plan": plan_json(&plan) }), || plan_text(kind, &plan));
+        session.format.print(&OnlyPlanJson { plan: plan_json(&plan) }, || plan_text(kind, &plan));
         return Ok(None);
     }
     if plan.slots == 0 && is_drained(&admin.map().await?, kind, &begin) {
-        session.format.print(&json!({ "plan": plan_json(&plan) }), || "it is drained already".to_owned());
+        session.format.print(&OnlyPlanJson { plan: plan_json(&plan) }, || "it is drained already".to_owned());
         return Ok(None);
     }
     confirm_plan(session, options.yes, &plan_text(kind, &plan), "continue?")?;
@@ -237,6 +255,18 @@ pub(crate) async fn begin_or_find(
         begun.task.ok_or_else(|| anyhow::anyhow!("the cluster began no task: see `clusterctl task ls`"))?;
     session.say(&format!("task {} ({}) begins", task.id, Job::of(&task)));
     Ok(Some((begun.plan.or(Some(plan)), task)))
+}
+
+/// The reply of a command that begins no task.
+#[derive(Serialize)]
+struct OnlyPlanJson {
+    plan: PlanJson,
+}
+
+/// The reply of a dry run whose task runs already.
+#[derive(Serialize)]
+struct RunningJson {
+    task: TaskJson,
 }
 
 /// Whether a completed drain has taken the disks out of service.
@@ -358,29 +388,69 @@ fn percent(permille: u32) -> String {
 }
 
 /// The plan as JSON.
-pub(super) fn plan_json(plan: &wire::TaskPlan) -> Value {
-    let imbalance = |imbalance: &wire::Imbalance| {
-        json!({
-            "mean_permille": imbalance.mean_permille,
-            "fullest_disk": imbalance.fullest_disk, "fullest_permille": imbalance.fullest_permille,
-            "emptiest_disk": imbalance.emptiest_disk, "emptiest_permille": imbalance.emptiest_permille,
-            "groups_crowded": imbalance.groups_crowded, "groups_without_spare": imbalance.groups_without_spare,
-            "profiles": monitor::space::profiles_json(&imbalance.profiles),
-        })
+fn plan_json(plan: &wire::TaskPlan) -> PlanJson {
+    let imbalance = |imbalance: &wire::Imbalance| ImbalanceJson {
+        mean_permille: imbalance.mean_permille,
+        fullest_disk: imbalance.fullest_disk,
+        fullest_permille: imbalance.fullest_permille,
+        emptiest_disk: imbalance.emptiest_disk,
+        emptiest_permille: imbalance.emptiest_permille,
+        groups_crowded: imbalance.groups_crowded,
+        groups_without_spare: imbalance.groups_without_spare,
+        profiles: monitor::space::profiles_json(&imbalance.profiles),
     };
     let limit = plan.limit_bytes_per_s;
-    json!({
-        "slots": plan.slots, "bytes": plan.bytes,
-        "limit_bytes_per_s": limit, "seconds": (limit > 0).then(|| plan.bytes.div_ceil(limit)),
-        "fullest_disk": plan.fullest_disk, "fullest_permille": plan.fullest_permille,
-        "before": plan.before.as_ref().map(imbalance), "after": plan.after.as_ref().map(imbalance),
-        "stuck": plan.stuck, "shortage": plan.shortage,
-    })
+    PlanJson {
+        slots: plan.slots,
+        bytes: plan.bytes,
+        limit_bytes_per_s: limit,
+        seconds: (limit > 0).then(|| plan.bytes.div_ceil(limit)),
+        fullest_disk: plan.fullest_disk,
+        fullest_permille: plan.fullest_permille,
+        before: plan.before.as_ref().map(imbalance),
+        after: plan.after.as_ref().map(imbalance),
+        stuck: plan.stuck.clone(),
+        shortage: plan.shortage.clone(),
+    }
+}
+
+/// The work that a task would do.
+#[derive(Serialize)]
+struct PlanJson {
+    slots: u64,
+    bytes: u64,
+    limit_bytes_per_s: u64,
+    seconds: Option<u64>,
+    fullest_disk: u32,
+    fullest_permille: u32,
+    before: Option<ImbalanceJson>,
+    after: Option<ImbalanceJson>,
+    stuck: String,
+    shortage: String,
+}
+
+/// How evenly the disks are filled.
+#[derive(Serialize)]
+struct ImbalanceJson {
+    mean_permille: u32,
+    fullest_disk: u32,
+    fullest_permille: u32,
+    emptiest_disk: u32,
+    emptiest_permille: u32,
+    groups_crowded: u64,
+    groups_without_spare: u64,
+    profiles: Value,
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    fn plan_json(plan: &wire::TaskPlan) -> Value {
+        json!(super::plan_json(plan))
+    }
 
     fn rebalance_plan() -> wire::TaskPlan {
         let imbalance = |fullest_permille, emptiest_permille| wire::Imbalance {

@@ -3,7 +3,6 @@
 use anyhow::Context;
 use futures_util::future::OptionFuture;
 use proto::{printable, wire};
-use serde_json::Value;
 use wire::{SitePhase, TaskKind, TaskState};
 
 use super::progress::progress;
@@ -20,7 +19,7 @@ use crate::shared::session::Session;
 pub(super) async fn list(session: &Session) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
     let tasks = cluster.admin().tasks().await?;
-    let json = tasks.tasks.iter().map(|task| to_json(task, pace(&tasks, task.id))).collect::<Value>();
+    let json = tasks.tasks.iter().map(|task| to_json(task, pace(&tasks, task.id))).collect::<Vec<_>>();
     // Below level 3, the cluster does not know this call.
     let vault =
         OptionFuture::from(session.is_operator().then(|| cluster.ask(wire::GetVault::default()))).await;

@@ -12,7 +12,6 @@ pub(crate) mod restore;
 mod watch;
 
 use proto::wire;
-use serde_json::{Value, json};
 
 pub(crate) use begin::{delete, drain_disk, drain_node, fail_disk, rebalance, scrub};
 pub(crate) use list::{print, scrubs};
@@ -21,6 +20,7 @@ pub(crate) use watch::watch;
 use crate::shared::arguments::Rate;
 use crate::shared::session::Session;
 use job::Job;
+use serde::Serialize;
 use wire::{TaskKind, TaskState};
 
 #[derive(Clone, Copy, Debug, clap::Subcommand)]
@@ -132,23 +132,68 @@ fn kind_name(kind: TaskKind) -> &'static str {
 }
 
 /// The task as JSON. `pace` is its recent rate, if known.
-pub(crate) fn to_json(task: &wire::Task, pace: Option<&wire::TaskPace>) -> Value {
+pub(crate) fn to_json(task: &wire::Task, pace: Option<&wire::TaskPace>) -> TaskJson {
     let scrub = task.scrub.as_ref().map(|scrub| {
         let disk = (scrub.disk != 0).then_some(scrub.disk);
-        json!({ "disk": disk, "deep": scrub.deep, "damaged_extents": scrub.damaged })
+        ScrubJson { disk, deep: scrub.deep, damaged_extents: scrub.damaged }
     });
-    json!({
-        "scrub": scrub, "id": task.id, "kind": kind_name(task.kind()), "state": task.state().name(), "reason": task.reason,
-        "created_ms": task.created_ms, "ended_ms": (task.ended_ms != 0).then_some(task.ended_ms),
-        "limit_bytes_per_s": task.limit_bytes_per_s, "node": (task.node != 0).then_some(task.node),
-        "tenant": (!task.tenant.is_empty()).then_some(&task.tenant),
-        "bucket": (!task.bucket.is_empty()).then_some(&task.bucket),
-        "disks": task.disks, "to_disk": (task.to_disk != 0).then_some(task.to_disk),
-        "slots_total": task.slots_total, "slots_done": task.slots_done,
-        "bytes_total": task.bytes_total, "bytes_done": task.bytes_done, "bytes_per_s": pace.map(|pace| pace.bytes_per_s),
-        "stuck": pace.map(|pace| &pace.stuck).filter(|stuck| !stuck.is_empty()),
-        "restore": restore::result_json(task), "recode": recode_json(task),
-    })
+    TaskJson {
+        scrub,
+        id: task.id,
+        kind: kind_name(task.kind()),
+        state: task.state().name(),
+        reason: task.reason.clone(),
+        created_ms: task.created_ms,
+        ended_ms: (task.ended_ms != 0).then_some(task.ended_ms),
+        limit_bytes_per_s: task.limit_bytes_per_s,
+        node: (task.node != 0).then_some(task.node),
+        tenant: Some(task.tenant.clone()).filter(|name| !name.is_empty()),
+        bucket: Some(task.bucket.clone()).filter(|name| !name.is_empty()),
+        disks: task.disks.clone(),
+        to_disk: (task.to_disk != 0).then_some(task.to_disk),
+        slots_total: task.slots_total,
+        slots_done: task.slots_done,
+        bytes_total: task.bytes_total,
+        bytes_done: task.bytes_done,
+        bytes_per_s: pace.map(|pace| pace.bytes_per_s),
+        stuck: pace.map(|pace| pace.stuck.clone()).filter(|stuck| !stuck.is_empty()),
+        restore: restore::result_json(task),
+        recode: recode_json(task),
+    }
+}
+
+/// A task. The fields that do not apply to its kind are `null`.
+#[derive(Serialize)]
+pub(crate) struct TaskJson {
+    scrub: Option<ScrubJson>,
+    id: u32,
+    kind: &'static str,
+    state: &'static str,
+    reason: String,
+    created_ms: u64,
+    ended_ms: Option<u64>,
+    limit_bytes_per_s: u64,
+    node: Option<u32>,
+    tenant: Option<String>,
+    bucket: Option<String>,
+    disks: Vec<u32>,
+    to_disk: Option<u32>,
+    slots_total: u64,
+    slots_done: u64,
+    bytes_total: u64,
+    bytes_done: u64,
+    bytes_per_s: Option<u64>,
+    stuck: Option<String>,
+    restore: Option<restore::RestoreJson>,
+    recode: Option<RecodeJson>,
+}
+
+/// The arguments and the findings of a scrub.
+#[derive(Serialize)]
+struct ScrubJson {
+    disk: Option<u32>,
+    deep: bool,
+    damaged_extents: u64,
 }
 
 /// The recent rate of a task, if the leader has measured it.
@@ -157,12 +202,30 @@ pub(crate) fn pace(tasks: &wire::ListTasksReply, id: u32) -> Option<&wire::TaskP
 }
 
 /// The order and the old extents of a recoding; `None` for other tasks.
-fn recode_json(task: &wire::Task) -> Option<Value> {
+fn recode_json(task: &wire::Task) -> Option<RecodeJson> {
     let order = task.recode()?;
-    let [from, tenant, bucket] =
-        [&order.from, &order.tenant, &order.bucket].map(|name| Some(name).filter(|name| !name.is_empty()));
-    Some(json!({
-        "from": from, "tenant": tenant, "bucket": bucket, "to": order.to, "keep_ms": order.keep_ms,
-        "may_weaken": order.may_weaken, "kept_bytes": task.is_active().then_some(task.recoding.as_ref()?.kept_bytes),
-    }))
+    let [from, tenant, bucket] = [&order.from, &order.tenant, &order.bucket]
+        .map(|name| Some(name.clone()).filter(|name| !name.is_empty()));
+    Some(RecodeJson {
+        from,
+        tenant,
+        bucket,
+        to: order.to.clone(),
+        keep_ms: order.keep_ms,
+        may_weaken: order.may_weaken,
+        kept_bytes: task.is_active().then_some(task.recoding.as_ref()?.kept_bytes),
+    })
+}
+
+/// The order of a recoding.
+#[derive(Serialize)]
+struct RecodeJson {
+    from: Option<String>,
+    tenant: Option<String>,
+    bucket: Option<String>,
+    to: String,
+    keep_ms: u64,
+    may_weaken: bool,
+    /// The size of the old extents, while the task is active.
+    kept_bytes: Option<u64>,
 }

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use client::Admin;
 use os::Host;
-use proof::Options;
+use proof::{Options, SignedReport};
 use proto::wire;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::TaskOptions;
 use crate::prove;
@@ -76,13 +76,7 @@ impl MoveProof {
     ///
     /// The cluster does not record the moves of a task. So unless this command has begun the task (`is_new`), the proof covers
     /// every group that has ever moved a slot.
-    pub(crate) async fn finish(
-        self,
-        session: &Session,
-        admin: &Admin<Host>,
-        is_new: bool,
-        json: &mut Value,
-    ) -> String {
+    pub(crate) async fn finish(self, session: &Session, admin: &Admin<Host>, is_new: bool) -> ProofJson {
         session.say("the slots have moved; checking their groups, which is safe to interrupt");
         let has_moved =
             |group: &&wire::Group| group.epoch > *self.epochs.get(&group.id).filter(|_| is_new).unwrap_or(&1);
@@ -92,11 +86,26 @@ impl MoveProof {
             prove::make(session, Options { groups, sample: Some(SAMPLE), ..Options::default() }, None).await
         };
         let signed = made.await.inspect_err(output::complain).ok();
-        json["proof"] = json!(signed);
-        let Some(signed) = signed else {
-            return "\nthe moved data is not checked; next: clusterctl prove".to_owned();
-        };
-        prove::save(&signed, self.report.as_deref());
-        format!("\n\n{}", prove::text::of(&signed.report))
+        if let Some(signed) = &signed {
+            prove::save(signed, self.report.as_deref());
+        }
+        ProofJson { proof: signed }
+    }
+}
+
+/// The field that a proof adds to the reply of its command.
+#[derive(Serialize)]
+pub(crate) struct ProofJson {
+    /// `None` if the proof has no result.
+    proof: Option<SignedReport>,
+}
+
+impl ProofJson {
+    /// The lines that follow the text of the command.
+    pub(crate) fn to_text(&self) -> String {
+        match &self.proof {
+            Some(signed) => format!("\n\n{}", prove::text::of(&signed.report)),
+            None => "\nthe moved data is not checked; next: clusterctl prove".to_owned(),
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use proto::text::quoted;
 use proto::wire;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::output::{count, exact_time, labelled, size};
 
@@ -34,13 +34,26 @@ pub(crate) fn result_text(task: &wire::Task) -> Vec<String> {
 }
 
 /// The arguments and the results of a task, if it is a restore.
-pub(crate) fn result_json(task: &wire::Task) -> Option<Value> {
+pub(crate) fn result_json(task: &wire::Task) -> Option<RestoreJson> {
     let restore = task.restore.as_ref()?;
     let counts = task.restored.as_ref().and_then(|progress| progress.counts.clone()).unwrap_or_default();
-    Some(json!({
-        "as_of_ms": restore.as_of_ms, "remove_newer": restore.removes_newer, "unlocks": restore.unlocks,
-        "into": (!restore.into.is_empty()).then_some(&restore.into), "counts": counts_json(&counts),
-    }))
+    Some(RestoreJson {
+        as_of_ms: restore.as_of_ms,
+        remove_newer: restore.removes_newer,
+        unlocks: restore.unlocks,
+        into: Some(restore.into.clone()).filter(|into| !into.is_empty()),
+        counts: counts_json(&counts),
+    })
+}
+
+/// The arguments of a restore, and its results so far.
+#[derive(Serialize)]
+pub(crate) struct RestoreJson {
+    as_of_ms: u64,
+    remove_newer: bool,
+    unlocks: bool,
+    into: Option<String>,
+    counts: CountsJson,
 }
 
 /// `2 keys, such as "share/a", "share/b"`.
@@ -76,12 +89,41 @@ pub(crate) fn counts_text(restore: &wire::Restore, counts: &wire::RestoreCounts)
     lines.into_iter().flatten().collect()
 }
 
-pub(crate) fn counts_json(counts: &wire::RestoreCounts) -> Value {
-    let examples: Vec<_> = counts.newer_examples.iter().map(|path| String::from_utf8_lossy(path)).collect();
-    json!({
-        "versions_read": counts.versions_read, "objects": counts.objects, "bytes": counts.bytes,
-        "older_versions": counts.older_versions, "newer_keys": counts.newer_keys, "newer_examples": examples,
-        "removed_versions": counts.removed_versions, "tags": counts.tags, "locks": counts.locks, "unlocked": counts.unlocked,
-        "locks_kept": counts.locks_kept, "buckets": counts.buckets, "buckets_differing": counts.buckets_differing, "acls": counts.acls,
-    })
+pub(crate) fn counts_json(counts: &wire::RestoreCounts) -> CountsJson {
+    let examples = counts.newer_examples.iter().map(|path| String::from_utf8_lossy(path).into_owned());
+    CountsJson {
+        versions_read: counts.versions_read,
+        objects: counts.objects,
+        bytes: counts.bytes,
+        older_versions: counts.older_versions,
+        newer_keys: counts.newer_keys,
+        newer_examples: examples.collect(),
+        removed_versions: counts.removed_versions,
+        tags: counts.tags,
+        locks: counts.locks,
+        unlocked: counts.unlocked,
+        locks_kept: counts.locks_kept,
+        buckets: counts.buckets,
+        buckets_differing: counts.buckets_differing,
+        acls: counts.acls,
+    }
+}
+
+/// The changes that a restore plans or has made.
+#[derive(Serialize)]
+pub(crate) struct CountsJson {
+    versions_read: u64,
+    objects: u64,
+    bytes: u64,
+    older_versions: u64,
+    newer_keys: u64,
+    newer_examples: Vec<String>,
+    removed_versions: u64,
+    tags: u64,
+    locks: u64,
+    unlocked: u64,
+    locks_kept: u64,
+    buckets: u64,
+    buckets_differing: u64,
+    acls: u64,
 }

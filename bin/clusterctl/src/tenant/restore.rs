@@ -6,10 +6,10 @@ use client::Admin;
 use os::Host;
 use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, TenantName, Timestamp, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::incident::{LOOK_BACK_MS, earlier_changes};
-use crate::shared::approval::{self, Request};
+use crate::shared::approval::{self, Request, RequestJson};
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::{Difference, differences, rule_text};
 use crate::shared::exposure;
@@ -18,8 +18,8 @@ use crate::shared::progress::spinner;
 use crate::shared::question::confirm_plan;
 use crate::shared::recipient::Recipient;
 use crate::shared::session::Session;
-use crate::task::restore::{counts_json, counts_text, result_text, subject};
-use crate::task::{self, watch};
+use crate::task::restore::{CountsJson, counts_json, counts_text, result_text, subject};
+use crate::task::{self, TaskJson, watch};
 
 /// The latest changes of the alarm's actor before the time of the restore that the plan names.
 const EARLIER_MAX: usize = 5;
@@ -100,19 +100,20 @@ impl Plan {
         Ok(plan)
     }
 
-    fn to_json(&self, warnings: &[String]) -> Value {
-        let setting =
-            |Difference { setting, then, now }| json!({ "setting": setting, "then": then, "now": now });
-        let bucket = |change: &wire::BucketChange| {
-            json!({
-                "bucket": name_of(change), "existed": change.then.is_some(), "exists": change.now.is_some(),
-                "settings": differences(change).into_iter().map(setting).collect::<Value>(),
-            })
+    fn to_json(&self, warnings: &[String]) -> PlanJson {
+        let setting = |Difference { setting, then, now }| SettingJson { setting, then, now };
+        let bucket = |change: &wire::BucketChange| BucketJson {
+            bucket: name_of(change).to_owned(),
+            existed: change.then.is_some(),
+            exists: change.now.is_some(),
+            settings: differences(change).into_iter().map(setting).collect(),
         };
-        json!({
-            "counts": counts_json(&self.counts), "buckets": self.buckets.iter().map(bucket).collect::<Value>(),
-            "complete_from_ms": self.complete_from_ms, "warnings": warnings,
-        })
+        PlanJson {
+            counts: counts_json(&self.counts),
+            buckets: self.buckets.iter().map(bucket).collect(),
+            complete_from_ms: self.complete_from_ms,
+            warnings: warnings.to_vec(),
+        }
     }
 
     fn to_text(&self, restore: &wire::Restore, warnings: &[String]) -> String {
@@ -137,6 +138,32 @@ impl Plan {
     }
 }
 
+/// The changes that a restore would make.
+#[derive(Serialize)]
+struct PlanJson {
+    counts: CountsJson,
+    buckets: Vec<BucketJson>,
+    complete_from_ms: u64,
+    warnings: Vec<String>,
+}
+
+/// A bucket whose settings or existence have changed.
+#[derive(Serialize)]
+struct BucketJson {
+    bucket: String,
+    existed: bool,
+    exists: bool,
+    settings: Vec<SettingJson>,
+}
+
+/// A setting that has changed.
+#[derive(Serialize)]
+struct SettingJson {
+    setting: &'static str,
+    then: String,
+    now: String,
+}
+
 /// Shows the plan, asks, begins the task, and watches it. The same command finds its task again.
 pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
     let admin = session.admin().await?;
@@ -154,14 +181,14 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     };
     if let Some(task) = running(&admin, &restore).await? {
         session.say(&format!("task {} runs already", task.id));
-        return follow(session, &admin, task, Value::Null, !arguments.no_wait && !arguments.dry_run).await;
+        return follow(session, &admin, task, None, !arguments.no_wait && !arguments.dry_run).await;
     }
     let plan = Plan::read(&admin, &restore, usize::MAX).await?;
     restore.unlocks &= plan.counts.unlocked > 0;
     let warnings = warnings(session, &admin, &restore, &plan).await?;
     let (value, text) = (plan.to_json(&warnings), plan.to_text(&restore, &warnings));
     if arguments.dry_run {
-        session.format.print(&json!({ "plan": value }), || text);
+        session.format.print(&DryRunJson { plan: value }, || text);
         return Ok(());
     }
     confirm_plan(session, arguments.yes, &text, "continue?")?;
@@ -177,14 +204,27 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
             };
             session
                 .format
-                .print(&json!({ "plan": value, "request": request.to_json() }), || request.to_text());
+                .print(&RequestedJson { plan: value, request: request.to_json() }, || request.to_text());
             return request.outcome();
         }
         checked => checked?,
     }
     let task = admin.begin_restore(&restore, &plan.counts).await?;
     session.say(&format!("task {} begins; it continues if this command is interrupted", task.id));
-    follow(session, &admin, task, value, !arguments.no_wait).await
+    follow(session, &admin, task, Some(value), !arguments.no_wait).await
+}
+
+/// The reply of a restore that needs a second operator.
+#[derive(Serialize)]
+struct RequestedJson {
+    plan: PlanJson,
+    request: RequestJson,
+}
+
+/// The reply of a dry run.
+#[derive(Serialize)]
+struct DryRunJson {
+    plan: PlanJson,
 }
 
 /// The plan of a requested restore as it is now, for the operator who approves it.
@@ -327,11 +367,11 @@ async fn follow(
     session: &Session,
     admin: &Admin<Host>,
     task: wire::Task,
-    plan: Value,
+    plan: Option<PlanJson>,
     waits: bool,
 ) -> anyhow::Result<()> {
     let (id, task) = (task.id, if waits { watch(session, admin, task.id).await? } else { task });
-    session.format.print(&json!({ "plan": plan, "task": task::to_json(&task, None) }), || {
+    session.format.print(&BegunJson { plan, task: task::to_json(&task, None) }, || {
         if !waits {
             return format!("task {id} continues: clusterctl task show {id}");
         }
@@ -350,6 +390,13 @@ async fn follow(
         Some(restore) => Recipient::new(session, &restore.tenant.parse()?).await?.check(&restore, true).await,
         None => Ok(()),
     }
+}
+
+/// The reply of a restore that has a task. A task that ran already has no plan.
+#[derive(Serialize)]
+struct BegunJson {
+    plan: Option<PlanJson>,
+    task: TaskJson,
 }
 
 fn name_of(change: &wire::BucketChange) -> &str {
