@@ -5,7 +5,8 @@ use std::cmp::Reverse;
 use anyhow::bail;
 use monitor::metadata::RowKind;
 use proto::{TenantName, TypedSize, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use crate::shared::output::{Format, line, size, table};
 use crate::shared::session::Session;
@@ -32,13 +33,18 @@ pub(crate) struct Arguments {
 }
 
 /// A tenant's deleted versions, and whether it is frozen. A bucket, and a cluster below level 3, have none of these values.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(crate) struct Deleted {
+    #[serde(rename = "deleted_versions")]
     versions: Option<u64>,
+    #[serde(rename = "deleted_bytes")]
     bytes: Option<u64>,
     /// Absent, too, if the cluster purges early instead of refusing writes.
+    #[serde(rename = "deleted_bytes_max")]
     bytes_max: Option<u64>,
+    #[serde(rename = "frozen")]
     is_frozen: Option<bool>,
+    #[serde(rename = "too_much_deleted")]
     is_refused: Option<bool>,
 }
 
@@ -69,14 +75,6 @@ impl Deleted {
             self.is_frozen.into(),
             self.is_refused.into(),
         ]
-    }
-
-    /// Appends the values to a JSON object.
-    pub(crate) fn add_to(self, mut object: Value) -> Value {
-        for (field, value) in Self::FIELDS.into_iter().zip(self.values()) {
-            object[field] = value;
-        }
-        object
     }
 
     /// The last cells of a row; none if the values are absent.
@@ -170,17 +168,27 @@ impl Usage {
         self.fullest().map(|(percent, _)| percent)
     }
 
-    fn json(&self) -> Value {
+    fn reply(&self) -> UsageJson {
         let (total_objects, total_bytes) = self.total();
-        self.deleted.add_to(json!({
-            "tenant": self.tenant, "bucket": self.bucket, "objects": self.objects, "bytes": self.bytes,
-            "older_versions": self.older_versions, "older_bytes": self.older_bytes,
-            "upload_bytes": self.upload_bytes, "total_objects": total_objects, "total_bytes": total_bytes,
-            "quota_objects": self.quota.objects, "quota_bytes": self.quota.bytes, "percent": self.percent(),
-            "metadata_bytes": self.metadata.map(|share| share.bytes),
-            "metadata_bytes_max": self.metadata.and_then(|share| share.bytes_max), "public": self.public,
-            "metadata_charges": self.metadata.and_then(|share| share.charges).map(charges_json),
-        }))
+        UsageJson {
+            tenant: self.tenant.clone(),
+            bucket: self.bucket.clone(),
+            objects: self.objects,
+            bytes: self.bytes,
+            older_versions: self.older_versions,
+            older_bytes: self.older_bytes,
+            upload_bytes: self.upload_bytes,
+            total_objects,
+            total_bytes,
+            quota_objects: self.quota.objects,
+            quota_bytes: self.quota.bytes,
+            percent: self.percent(),
+            metadata_bytes: self.metadata.map(|share| share.bytes),
+            metadata_bytes_max: self.metadata.and_then(|share| share.bytes_max),
+            public: self.public.clone(),
+            metadata_charges: self.metadata.and_then(|share| share.charges).map(charges_json),
+            deleted: self.deleted,
+        }
     }
 
     fn csv(&self) -> String {
@@ -227,11 +235,47 @@ impl Usage {
     }
 }
 
-fn charges_json(charges: wire::Charges) -> Value {
-    json!({
-        "reply_bytes": charges.reply_bytes, "upload_bytes": charges.upload_bytes, "extent_bytes": charges.extent_bytes,
-        "audit_bytes": charges.audit_bytes, "feed_bytes": charges.feed_bytes,
-    })
+/// The usage and the quota of a tenant or of a bucket.
+#[derive(Serialize)]
+struct UsageJson {
+    tenant: String,
+    bucket: Option<String>,
+    objects: u64,
+    bytes: u64,
+    older_versions: u64,
+    older_bytes: u64,
+    upload_bytes: u64,
+    total_objects: u64,
+    total_bytes: u64,
+    quota_objects: Option<u64>,
+    quota_bytes: Option<u64>,
+    percent: Option<u64>,
+    metadata_bytes: Option<u64>,
+    metadata_bytes_max: Option<u64>,
+    public: Option<String>,
+    metadata_charges: Option<ChargesJson>,
+    #[serde(flatten)]
+    deleted: Deleted,
+}
+
+fn charges_json(charges: wire::Charges) -> ChargesJson {
+    ChargesJson {
+        reply_bytes: charges.reply_bytes,
+        upload_bytes: charges.upload_bytes,
+        extent_bytes: charges.extent_bytes,
+        audit_bytes: charges.audit_bytes,
+        feed_bytes: charges.feed_bytes,
+    }
+}
+
+/// The parts of a tenant's metadata that are not rows of objects.
+#[derive(Serialize)]
+struct ChargesJson {
+    reply_bytes: u64,
+    upload_bytes: u64,
+    extent_bytes: u64,
+    audit_bytes: u64,
+    feed_bytes: u64,
 }
 
 /// Names consist of letters, digits, dots and hyphens, so they need no quotes in CSV.
@@ -276,7 +320,7 @@ pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Re
         all.iter().all(|usage| line(&usage.csv()));
         return Ok(());
     }
-    session.format.print(&all.iter().map(Usage::json).collect::<Vec<_>>(), || {
+    session.format.print(&all.iter().map(Usage::reply).collect::<Vec<_>>(), || {
         if arguments.metadata { metadata_text(&all) } else { to_text(&all, of_buckets) }
     });
     Ok(())
@@ -370,7 +414,15 @@ fn to_text(all: &[Usage], with_bucket: bool) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    impl Usage {
+        fn json(&self) -> Value {
+            json!(self.reply())
+        }
+    }
 
     /// No name looks like a number, a date or a formula to a spreadsheet. The percentage is that of the fuller limit.
     #[test]

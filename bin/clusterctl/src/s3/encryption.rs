@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use anyhow::ensure;
 use proto::wire::{CountEncryptedReply, Quantity, TenantKeys};
 use proto::{ErrorCode, Failure, TenantName};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use crate::shared::json::quantity_json;
+use crate::shared::json::{QuantityJson, quantity_json};
 use crate::shared::output::{note, table};
 use crate::shared::progress;
 use crate::shared::question::ask;
@@ -65,12 +65,19 @@ async fn require(session: &Session, Requirement { name, off, yes, .. }: Requirem
     }
     admin.require_encryption(name.as_ref(), !off).await?;
     let is_required = !off || for_all && name.is_some();
-    session.format.print(&json!({ "tenant": name.as_ref().map(TenantName::as_str), "required": is_required }), || match (off, is_required) {
+    session.format.print(&RequirementJson { tenant: name.as_ref().map(TenantName::as_str), required: is_required }, || match (off, is_required) {
         (false, _) => format!("{subject} requires encryption of new objects; to count the older ones: clusterctl s3 encryption status --count"),
         (true, true) => format!("{subject} has no rule of its own now, but the cluster still requires encryption"),
         (true, false) => format!("{subject} no longer requires encryption; for the other rules: clusterctl s3 encryption status"),
     });
     Ok(())
+}
+
+/// The reply of `s3 encryption require`. The rule of the cluster names no tenant.
+#[derive(Serialize)]
+struct RequirementJson<'a> {
+    tenant: Option<&'a str>,
+    required: bool,
 }
 
 async fn status(session: &Session, counts: bool) -> anyhow::Result<()> {
@@ -97,19 +104,20 @@ async fn status(session: &Session, counts: bool) -> anyhow::Result<()> {
         } else {
             None
         };
-        values.push(json!({
-            "tenant": name, "required": is_required, "keys": keys, "erased_keys": erased,
-            "versions": census.as_ref().map(Census::to_json),
-        }));
+        values.push(TenantJson {
+            tenant: name.clone(),
+            required: is_required,
+            keys: keys.clone(),
+            erased_keys: erased.clone(),
+            versions: census.as_ref().map(Census::to_json),
+        });
         let mut cells = vec![
             name,
             if is_required { "required" } else { "optional" }.to_owned(),
             keys.join(", "),
             erased.join(", "),
         ];
-        cells.extend(
-            census.iter().flat_map(Census::classes).map(|(_, quantity)| quantity.versions.to_string()),
-        );
+        cells.extend(census.iter().flat_map(Census::classes).map(|quantity| quantity.versions.to_string()));
         rows.push(cells);
         bar.inc(1);
     }
@@ -118,11 +126,28 @@ async fn status(session: &Session, counts: bool) -> anyhow::Result<()> {
     if counts {
         header.extend(["under its keys", "without key", "legacy", "legacy SSE-C", "unencrypted"]);
     }
-    session.format.print(&json!({ "required": for_all, "tenants": values }), || {
+    session.format.print(&StatusJson { required: for_all, tenants: values }, || {
         let rule = if for_all { "\nthe cluster requires encryption for all tenants" } else { "" };
         table(&header, &[4, 5, 6, 7, 8], rows) + rule
     });
     Ok(())
+}
+
+/// The reply of `s3 encryption status`.
+#[derive(Serialize)]
+struct StatusJson {
+    required: bool,
+    tenants: Vec<TenantJson>,
+}
+
+/// The encryption of one tenant. Its versions are counted only with `--count`.
+#[derive(Serialize)]
+struct TenantJson {
+    tenant: String,
+    required: bool,
+    keys: Vec<String>,
+    erased_keys: Vec<String>,
+    versions: Option<CensusJson>,
 }
 
 /// The versions, deleted versions and open uploads of a tenant, by their encryption.
@@ -148,17 +173,27 @@ impl Census {
         census
     }
 
-    fn classes(&self) -> [(&'static str, Quantity); 5] {
-        [
-            ("under_tenant_keys", self.under_keys),
-            ("without_key", self.without_key),
-            ("legacy", self.legacy),
-            ("legacy_sse_c", self.legacy_customer),
-            ("unencrypted", self.plain),
-        ]
+    fn classes(&self) -> [Quantity; 5] {
+        [self.under_keys, self.without_key, self.legacy, self.legacy_customer, self.plain]
     }
 
-    pub(crate) fn to_json(&self) -> Value {
-        self.classes().into_iter().map(|(name, quantity)| (name, quantity_json(quantity))).collect()
+    pub(crate) fn to_json(&self) -> CensusJson {
+        CensusJson {
+            under_tenant_keys: quantity_json(self.under_keys),
+            without_key: quantity_json(self.without_key),
+            legacy: quantity_json(self.legacy),
+            legacy_sse_c: quantity_json(self.legacy_customer),
+            unencrypted: quantity_json(self.plain),
+        }
     }
+}
+
+/// The versions of a tenant, by their encryption.
+#[derive(Serialize)]
+pub(crate) struct CensusJson {
+    under_tenant_keys: QuantityJson,
+    without_key: QuantityJson,
+    legacy: QuantityJson,
+    legacy_sse_c: QuantityJson,
+    unencrypted: QuantityJson,
 }

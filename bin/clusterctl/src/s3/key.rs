@@ -12,11 +12,11 @@ use proto::text::shell_word;
 use proto::wire::change_request::Change;
 use proto::wire::{AccessKey, Grant, Right};
 use proto::{BucketName, ErrorCode, Failure, Timestamp, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use crate::shared::approval::{self, Request, Submitted};
+use crate::shared::approval::{self, Request, RequestJson, Submitted};
 use crate::shared::key_file::KeyFile;
-use crate::shared::loss_limits::{self, LossLimits};
+use crate::shared::loss_limits::{self, LossLimitJson, LossLimits};
 use crate::shared::output::{note, table, time};
 use crate::shared::session::Session;
 
@@ -119,8 +119,17 @@ pub(super) async fn run(session: &Session, command: KeyCommand) -> anyhow::Resul
 
 async fn remove(session: &Session, id: &str) -> anyhow::Result<()> {
     session.admin().await?.delete_access_key(id).await?;
-    session.format.print(&json!({ "id": id, "removed": true }), || format!("access key {id} is removed"));
+    session
+        .format
+        .print(&RemovedJson { id: id.to_owned(), removed: true }, || format!("access key {id} is removed"));
     Ok(())
+}
+
+/// The reply of `s3 key rm`.
+#[derive(Serialize)]
+struct RemovedJson {
+    id: String,
+    removed: bool,
 }
 
 async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
@@ -190,10 +199,12 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
         Submitted::Made(_) => None,
         Submitted::Signed(request) => Some(*request),
     };
-    let mut told = key_json(&key);
-    told["request"] = json!(request.as_ref().map(Request::to_json));
-    told["secret"] = json!(secret);
-    told["endpoint"] = json!(config.endpoint);
+    let told = AddedJson {
+        request: request.as_ref().map(Request::to_json),
+        secret: secret.clone(),
+        endpoint: config.endpoint.clone(),
+        key: key_json(&key),
+    };
     session.format.print(&told, || {
         let expires = if expires_ms == 0 { "never".to_owned() } else { time(expires_ms) };
         let may = key.grants.iter().map(grant_text).collect::<Vec<_>>().join("; ");
@@ -204,6 +215,16 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
         )
     });
     request.map_or(Ok(()), |request| request.outcome())
+}
+
+/// The reply of `s3 key add`.
+#[derive(Serialize)]
+struct AddedJson {
+    request: Option<RequestJson>,
+    secret: String,
+    endpoint: Option<String>,
+    #[serde(flatten)]
+    key: AccessKeyJson,
 }
 
 /// Example commands that use the key.
@@ -275,22 +296,49 @@ fn grant_text(grant: &Grant) -> String {
     format!("{} in {bucket}{below}", rights.join(", "))
 }
 
-pub(crate) fn key_json(key: &AccessKey) -> Value {
-    let grant = |grant: &Grant| {
-        json!({
-            "bucket": grant.bucket, "prefix": String::from_utf8_lossy(&grant.prefix),
-            "rights": grant.rights.iter().map(|right| right_name(*right)).collect::<Vec<_>>(),
-        })
+pub(crate) fn key_json(key: &AccessKey) -> AccessKeyJson {
+    let grant = |grant: &Grant| GrantJson {
+        bucket: grant.bucket.clone(),
+        prefix: String::from_utf8_lossy(&grant.prefix).into_owned(),
+        rights: grant.rights.iter().map(|right| right_name(*right)).collect(),
     };
-    json!({
-        "id": key.id, "tenant": key.tenant, "description": key.description,
-        "grants": key.grants.iter().map(grant).collect::<Vec<_>>(),
-        "created_ms": key.created_ms, "expires_ms": key.expires_ms,
-        "expires": (key.expires_ms != 0).then(|| Timestamp::from_millis(key.expires_ms).to_string()),
-        "last_use_ms": key.last_use.as_ref().map(|last| last.time_ms),
-        "last_use_address": key.last_use.as_ref().map(|last| &last.address),
-        "suspended_ms": (key.suspended_ms != 0).then_some(key.suspended_ms), "deleted_limit": key.limit.map(loss_limits::to_json),
-    })
+    AccessKeyJson {
+        id: key.id.clone(),
+        tenant: key.tenant.clone(),
+        description: key.description.clone(),
+        grants: key.grants.iter().map(grant).collect(),
+        created_ms: key.created_ms,
+        expires_ms: key.expires_ms,
+        expires: (key.expires_ms != 0).then(|| Timestamp::from_millis(key.expires_ms).to_string()),
+        last_use_ms: key.last_use.as_ref().map(|last| last.time_ms),
+        last_use_address: key.last_use.as_ref().map(|last| last.address.clone()),
+        suspended_ms: (key.suspended_ms != 0).then_some(key.suspended_ms),
+        deleted_limit: key.limit.map(loss_limits::to_json),
+    }
+}
+
+/// An access key, without its secret.
+#[derive(Serialize)]
+pub(crate) struct AccessKeyJson {
+    id: String,
+    tenant: String,
+    description: String,
+    grants: Vec<GrantJson>,
+    created_ms: u64,
+    expires_ms: u64,
+    expires: Option<String>,
+    last_use_ms: Option<u64>,
+    last_use_address: Option<String>,
+    suspended_ms: Option<u64>,
+    deleted_limit: Option<LossLimitJson>,
+}
+
+/// The rights of a key in a bucket. An empty name means all buckets.
+#[derive(Serialize)]
+struct GrantJson {
+    bucket: String,
+    prefix: String,
+    rights: Vec<&'static str>,
 }
 
 /// The effect of an access key's limit.
@@ -325,13 +373,21 @@ async fn limit_key(
         let limit = Some(limit.unwrap_or_default());
         admin.set_access_key(wire::SetAccessKey { id: id.to_owned(), limit, ..Default::default() }).await?;
     }
-    session.format.print(&json!({ "id": id, "deleted_limit": limit.map(loss_limits::to_json) }), || {
-        match limit {
+    session.format.print(
+        &LimitJson { id: id.to_owned(), deleted_limit: limit.map(loss_limits::to_json) },
+        || match limit {
             Some(limit) => format!("access key {id} may delete {}", loss_limits::text(limit)),
             None => format!("access key {id} has no limit on deleted data"),
-        }
-    });
+        },
+    );
     Ok(())
+}
+
+/// The reply of `s3 key limit`.
+#[derive(Serialize)]
+struct LimitJson {
+    id: String,
+    deleted_limit: Option<LossLimitJson>,
 }
 
 /// Suspends or resumes an access key.
@@ -339,7 +395,7 @@ async fn suspend_key(session: &Session, id: &str, is_suspended: bool) -> anyhow:
     let set =
         wire::SetAccessKey { id: id.to_owned(), is_suspended: Some(is_suspended), ..Default::default() };
     session.admin().await?.set_access_key(set).await?;
-    session.format.print(&json!({ "id": id, "suspended": is_suspended }), || {
+    session.format.print(&SuspensionJson { id: id.to_owned(), suspended: is_suspended }, || {
         if is_suspended {
             format!(
                 "access key {id} is suspended: it can change nothing, and its reads end within ten seconds\n\
@@ -350,4 +406,11 @@ async fn suspend_key(session: &Session, id: &str, is_suspended: bool) -> anyhow:
         }
     });
     Ok(())
+}
+
+/// The reply of `s3 key suspend` and `s3 key resume`.
+#[derive(Serialize)]
+struct SuspensionJson {
+    id: String,
+    suspended: bool,
 }

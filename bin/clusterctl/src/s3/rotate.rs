@@ -11,9 +11,9 @@ use os::rng::OsRng;
 use proto::Timestamp;
 use proto::wire::change_request::Change;
 use proto::wire::{RetireSealingKeys, TenantKeys};
-use serde_json::json;
+use serde::Serialize;
 
-use crate::shared::approval::Request;
+use crate::shared::approval::{Request, RequestJson};
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::{count, note};
 use crate::shared::progress;
@@ -52,10 +52,13 @@ pub(crate) struct Arguments {
 pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<()> {
     let mut file = KeyFile::configured(session)?;
     let (key, done) = rotate(session, &session.connect().await?, &mut file, arguments).await?;
-    let value = json!({
-        "done": true, "current": key.to_string(), "tenant_keys": done.tenant_keys, "access_keys": done.access_keys,
-        "unreadable": done.unopened,
-    });
+    let value = RotatedJson {
+        done: true,
+        current: key.to_string(),
+        tenant_keys: done.tenant_keys,
+        access_keys: done.access_keys,
+        unreadable: done.unopened.clone(),
+    };
     session.format.print(&value, || {
         format!(
             "the rotation to sealing key {key} is complete, and no running gateway accepts an earlier key\n\
@@ -65,6 +68,16 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
         )
     });
     Ok(())
+}
+
+/// The reply at the end of a rotation.
+#[derive(Serialize)]
+struct RotatedJson {
+    done: bool,
+    current: String,
+    tenant_keys: u64,
+    access_keys: u64,
+    unreadable: Vec<String>,
 }
 
 /// Begins or continues a rotation, and returns its key. If a second operator is needed, it prints the request, and fails with
@@ -175,7 +188,7 @@ impl Operator for Terminal<'_> {
         let change = Change::RetireSealingKeys(change);
         let request = Request::sign_once(self.session, &self.cluster.admin(), change).await?;
         request.outcome().inspect_err(|_| {
-            self.session.format.print(&json!({ "done": false, "request": request.to_json() }), || {
+            self.session.format.print(&WaitingJson { done: false, request: request.to_json() }, || {
                 format!(
                     "the earlier keys stay valid until another operator, with the new file, types: clusterctl approve {}\nthen `clusterctl s3 sealing-key status` shows whether a step is left",
                     request.number()
@@ -212,4 +225,11 @@ impl Operator for Terminal<'_> {
             Progress::Retired => self.wait_after(&format!("4/4 {file} marks the earlier keys as retired")),
         }
     }
+}
+
+/// The reply of a rotation that waits for a second operator.
+#[derive(Serialize)]
+struct WaitingJson {
+    done: bool,
+    request: RequestJson,
 }

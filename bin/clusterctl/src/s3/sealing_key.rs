@@ -8,7 +8,7 @@ use keys::SealingKey;
 use keys::rotation::{KeyRemoval, RETIRED_KEPT_MS, SealedValues};
 use keys::{KeyId, SealingKeyRing};
 use os::rng::OsRng;
-use serde_json::json;
+use serde::Serialize;
 
 use super::rotate;
 use crate::shared::exit::EXIT_NOT_WHOLE;
@@ -92,7 +92,13 @@ fn report_new(session: &Session, file: &Path) {
     let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let configured = session.s3().ok().map(|s3| resolved(&s3.sealing_key));
     let advice = advice(&resolved(file), configured.as_deref());
-    session.format.print(&json!({ "file": file }), || format!("created {}: {advice}", file.display()));
+    session.format.print(&CreatedJson { file }, || format!("created {}: {advice}", file.display()));
+}
+
+/// The reply for a new key file.
+#[derive(Serialize)]
+struct CreatedJson<'a> {
+    file: &'a Path,
 }
 
 /// The next step with a new key file, given the file that the configuration names.
@@ -125,10 +131,15 @@ async fn status(session: &Session) -> anyhow::Result<ExitCode> {
     for key in file.ring.keys() {
         let ((wraps, secrets), state) = (sealed.uses(key), state_of(key, &file, &sealed));
         let (retired_ms, erasures) = (file.retired_ms(key.id), sealed.erasures(key.id));
-        keys.push(json!({
-            "id": key.id.to_string(), "legacy": key.is_legacy, "state": state, "tenant_keys": wraps, "access_keys": secrets,
-            "retired_ms": retired_ms, "erasures": erasures,
-        }));
+        keys.push(KeyJson {
+            id: key.id.to_string(),
+            legacy: key.is_legacy,
+            state,
+            tenant_keys: wraps,
+            access_keys: secrets,
+            retired_ms,
+            erasures: erasures.iter().map(ToString::to_string).collect(),
+        });
         rows.push(vec![
             key.id.to_string(),
             format!("{state}{}", if key.is_legacy { ", legacy" } else { "" }),
@@ -147,18 +158,54 @@ async fn status(session: &Session) -> anyhow::Result<ExitCode> {
         let has =
             if ids.is_empty() { "reports no keys".to_owned() } else { format!("accepts {}", ids.join(", ")) };
         lines.push(labelled("gateway", &format!("{} {has}", gateway.name)));
-        gateways.push(json!({ "name": gateway.name, "keys": ids }));
+        gateways.push(GatewayJson { name: gateway.name.clone(), keys: ids });
     }
     let next = next_step(&file, &sealed, &lagging);
     lines.extend(unopened.iter().map(|reason| labelled("wrong", reason)));
     lines.extend(next.iter().map(|next| labelled("next", next)));
     let current = Some(sealed.sealing.current).filter(|id| *id != 0).map(|id| KeyId(id).to_string());
-    let value = json!({
-        "file": file.path, "current": current, "keys": keys, "gateways": gateways, "lagging": lagging,
-        "unreadable": unopened, "next": next,
-    });
+    let value = StatusJson {
+        file: file.path.clone(),
+        current,
+        keys,
+        gateways,
+        lagging,
+        unreadable: unopened.clone(),
+        next: next.clone(),
+    };
     session.format.print(&value, || lines.join("\n"));
     Ok(if next.is_none() && unopened.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_NOT_WHOLE) })
+}
+
+/// The reply of `s3 sealing-key status`.
+#[derive(Serialize)]
+struct StatusJson {
+    file: PathBuf,
+    current: Option<String>,
+    keys: Vec<KeyJson>,
+    gateways: Vec<GatewayJson>,
+    lagging: Vec<String>,
+    unreadable: Vec<String>,
+    next: Option<String>,
+}
+
+/// A running gateway, and the keys that it accepts.
+#[derive(Serialize)]
+struct GatewayJson {
+    name: String,
+    keys: Vec<String>,
+}
+
+/// A key of the file, and the number of values that it has sealed.
+#[derive(Serialize)]
+struct KeyJson {
+    id: String,
+    legacy: bool,
+    state: &'static str,
+    tenant_keys: u64,
+    access_keys: u64,
+    retired_ms: Option<u64>,
+    erasures: Vec<String>,
 }
 
 fn state_of(key: &SealingKey, file: &KeyFile, sealed: &SealedValues) -> &'static str {
@@ -212,13 +259,21 @@ async fn remove(session: &Session, &Removal { id, early, yes }: &Removal) -> any
         .for_each(|tenant| note(&format!("the erasure of tenant {tenant} can no longer be undone with it")));
     ask(session, yes, &format!("remove key {id} for good?"), "add --yes")?;
     file.store()?;
-    session.format.print(&json!({ "id": id.to_string(), "removed": true, "erasures": erasures }), || {
+    session.format.print(&RemovedJson { id: id.to_string(), removed: true, erasures }, || {
         format!(
             "key {id} is removed from {}\nit exists until you replace all other copies: on gateways, with operators, in safes and in backups of machines",
             file.path.display()
         )
     });
     Ok(())
+}
+
+/// The reply of `s3 sealing-key rm`.
+#[derive(Serialize)]
+struct RemovedJson<'a> {
+    id: String,
+    removed: bool,
+    erasures: Vec<&'a str>,
 }
 
 fn merge(session: &Session, other: &Path) -> anyhow::Result<()> {
@@ -228,7 +283,7 @@ fn merge(session: &Session, other: &Path) -> anyhow::Result<()> {
         file.ring.merge(&other);
         file.store()?;
     }
-    session.format.print(&json!({ "added": added }), || match added.len() {
+    session.format.print(&MergedJson { added: added.clone() }, || match added.len() {
         0 => format!("{} has all these keys already", file.path.display()),
         keys => format!(
             "added {} to {}: copy it to the gateways",
@@ -237,6 +292,12 @@ fn merge(session: &Session, other: &Path) -> anyhow::Result<()> {
         ),
     });
     Ok(())
+}
+
+/// The reply of `s3 sealing-key merge`.
+#[derive(Serialize)]
+struct MergedJson {
+    added: Vec<String>,
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use keys::KeyId;
 use os::rng::OsRng;
 use proto::wire::KeyOrigin;
 use proto::{TenantName, printable};
-use serde_json::json;
+use serde::Serialize;
 
 use super::copies::{self, Copies};
 use crate::shared::key_file::KeyFile;
@@ -48,7 +48,7 @@ async fn export(session: &Session, file: &Path) -> anyhow::Result<()> {
     rows.retain(|row| !row.keys.is_empty() && session.tenant.iter().all(|only| only.as_str() == row.tenant));
     ensure!(!rows.is_empty(), "there is no tenant key to export: see `clusterctl s3 encryption status`");
     secret::write(file, &copies::text(&rows))?;
-    session.format.print(&json!({ "file": file, "tenants": rows.len() }), || {
+    session.format.print(&ExportedJson { file, tenants: rows.len() }, || {
         format!(
             "{} has the keys of {}: export them again after each rotation and each new tenant",
             file.display(),
@@ -56,6 +56,13 @@ async fn export(session: &Session, file: &Path) -> anyhow::Result<()> {
         )
     });
     Ok(())
+}
+
+/// The reply of `s3 tenant-key export`.
+#[derive(Serialize)]
+struct ExportedJson<'a> {
+    file: &'a Path,
+    tenants: usize,
 }
 
 async fn import_all(session: &Session, copies: &Copies) -> anyhow::Result<ExitCode> {
@@ -81,18 +88,24 @@ async fn import_all(session: &Session, copies: &Copies) -> anyhow::Result<ExitCo
             }
         }
     }
-    session.format.print(
-        &json!({ "added": added, "present": present, "erased": erased, "failures": failures }),
-        || {
-            let reasons: String = failures.iter().map(|reason| format!("{}\n", printable(reason))).collect();
-            format!(
-                "{reasons}added {}; {present} present already, {erased} erased, {} failed",
-                count(added, "tenant key"),
-                failures.len()
-            )
-        },
-    );
+    session.format.print(&ImportedJson { added, present, erased, failures: failures.clone() }, || {
+        let reasons: String = failures.iter().map(|reason| format!("{}\n", printable(reason))).collect();
+        format!(
+            "{reasons}added {}; {present} present already, {erased} erased, {} failed",
+            count(added, "tenant key"),
+            failures.len()
+        )
+    });
     Ok(if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// The reply of `s3 tenant-key import`.
+#[derive(Serialize)]
+struct ImportedJson {
+    added: u64,
+    present: u64,
+    erased: u64,
+    failures: Vec<String>,
 }
 
 async fn renew(session: &Session, tenant: &TenantName) -> anyhow::Result<()> {
@@ -100,8 +113,15 @@ async fn renew(session: &Session, tenant: &TenantName) -> anyhow::Result<()> {
     let key = ring.current_key(&cluster).await?.new_tenant_key(&OsRng::new(), tenant.as_str())?;
     let id = KeyId(key.id);
     cluster.add_tenant_key(tenant, key, KeyOrigin::Renewal).await?;
-    session.format.print(&json!({ "tenant": tenant.as_str(), "id": id.to_string() }), || {
+    session.format.print(&RenewedJson { tenant: tenant.as_str().to_owned(), id: id.to_string() }, || {
         format!("key {id} encrypts the new objects of tenant {tenant}: back up the metadata now, since it has the only copy")
     });
     Ok(())
+}
+
+/// The reply of `s3 tenant-key renew`.
+#[derive(Serialize)]
+struct RenewedJson {
+    tenant: String,
+    id: String,
 }

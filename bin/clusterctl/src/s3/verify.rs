@@ -18,7 +18,7 @@ use proto::limits::NULL_VERSION;
 use proto::text::with_causes;
 use proto::{BucketName, ErrorCode, wire};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::{count, size, table};
@@ -203,15 +203,25 @@ impl Verifier<'_> {
 }
 
 impl Report {
-    fn to_json(&self) -> Value {
-        let list = |name: &str| -> Value {
-            let one = |Finding { tenant, bucket, key, version_id, verdict }: &Finding| json!({ "tenant": tenant, "bucket": bucket, "key": key, "version_id": version_id, "reason": verdict.reason() });
+    fn to_json(&self) -> ReportJson {
+        let list = |name: &str| -> Vec<FindingJson> {
+            let one = |Finding { tenant, bucket, key, version_id, verdict }: &Finding| FindingJson {
+                tenant: tenant.clone(),
+                bucket: bucket.clone(),
+                key: key.clone(),
+                version_id: version_id.clone(),
+                reason: verdict.reason().to_owned(),
+            };
             self.findings.iter().filter(|finding| finding.verdict.name() == name).map(one).collect()
         };
-        json!({
-            "buckets": self.finished.len(), "bytes_read": self.bytes_read, "intact": self.intact,
-            "spoilt": list("spoilt"), "unreadable": list("unreadable"), "unchecked": list("unchecked"),
-        })
+        ReportJson {
+            buckets: self.finished.len(),
+            bytes_read: self.bytes_read,
+            intact: self.intact,
+            spoilt: list("spoilt"),
+            unreadable: list("unreadable"),
+            unchecked: list("unchecked"),
+        }
     }
 
     fn to_text(&self) -> String {
@@ -243,6 +253,27 @@ impl Report {
         }
         lines.join("\n")
     }
+}
+
+/// The reply of `s3 verify`.
+#[derive(Serialize)]
+struct ReportJson {
+    buckets: usize,
+    bytes_read: u64,
+    intact: u64,
+    spoilt: Vec<FindingJson>,
+    unreadable: Vec<FindingJson>,
+    unchecked: Vec<FindingJson>,
+}
+
+/// A version that is not known to be intact.
+#[derive(Serialize)]
+struct FindingJson {
+    tenant: String,
+    bucket: String,
+    key: String,
+    version_id: String,
+    reason: String,
 }
 
 impl Verdict {

@@ -5,7 +5,6 @@
 
 use proto::wire;
 use serde::Serialize;
-use serde_json::{Value, json};
 
 /// The file systems that a daemon needs, as JSON.
 pub(crate) fn volumes(volumes: &[wire::Volume]) -> Vec<VolumeJson> {
@@ -25,8 +24,15 @@ pub(crate) struct VolumeJson {
     available_bytes: u64,
 }
 
-pub(crate) fn quantity_json(quantity: wire::Quantity) -> Value {
-    json!({ "versions": quantity.versions, "bytes": quantity.bytes })
+pub(crate) fn quantity_json(quantity: wire::Quantity) -> QuantityJson {
+    QuantityJson { versions: quantity.versions, bytes: quantity.bytes }
+}
+
+/// A number of versions, and their size.
+#[derive(Serialize)]
+pub(crate) struct QuantityJson {
+    versions: u64,
+    bytes: u64,
 }
 
 /// The failures that data tolerates.

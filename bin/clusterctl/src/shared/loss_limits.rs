@@ -4,7 +4,7 @@ use client::Admin;
 use os::Host;
 use proto::units::Count;
 use proto::{TenantName, TypedSize, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::arguments::Limit;
 use super::output::{count, quantity_text};
@@ -54,8 +54,17 @@ pub(crate) fn text(limit: wire::LossLimit) -> String {
     format!("{} in 24 hours, then {}", parts.join(" or "), consequence(limit))
 }
 
-pub(crate) fn to_json(limit: wire::LossLimit) -> Value {
-    json!({ "bytes": limit.bytes, "versions": limit.versions, "then": consequence(limit) })
+pub(crate) fn to_json(limit: wire::LossLimit) -> LossLimitJson {
+    LossLimitJson { bytes: limit.bytes, versions: limit.versions, then: consequence(limit) }
+}
+
+/// A limit on the data that is deleted in 24 hours.
+#[derive(Serialize)]
+pub(crate) struct LossLimitJson {
+    bytes: Option<u64>,
+    versions: Option<u64>,
+    /// The effect of the limit: `suspend` or `freeze`.
+    then: &'static str,
 }
 
 fn consequence(limit: wire::LossLimit) -> &'static str {

@@ -2,9 +2,9 @@
 
 use proto::limits::{ALARM_BYTES_MIN, ALARM_PERCENT, ALARM_VERSIONS_MIN};
 use proto::{TenantName, wire};
-use serde_json::json;
+use serde::Serialize;
 
-use crate::shared::json::quantity_json;
+use crate::shared::json::{QuantityJson, quantity_json};
 use crate::shared::output::{quantity_text, size};
 use crate::shared::session::Session;
 
@@ -28,9 +28,12 @@ pub(crate) async fn run(session: &Session, name: &TenantName, percent: Option<u3
     let status = admin.ledger(name).await?;
     let (ledger, lost) = (status.ledger.unwrap_or_default(), status.lost.unwrap_or_default());
     let percent = Some(ledger.alarm_percent.unwrap_or(ALARM_PERCENT)).filter(|percent| *percent > 0);
-    let value = json!({
-        "tenant": name.as_str(), "alarm_percent": percent, "raised": ledger.alarm.is_some(), "lost": quantity_json(lost),
-    });
+    let value = AlarmJson {
+        tenant: name.as_str().to_owned(),
+        alarm_percent: percent,
+        raised: ledger.alarm.is_some(),
+        lost: quantity_json(lost),
+    };
     session.format.print(&value, || {
         let rule = percent.map_or_else(
             || format!("only a limit raises the alarm of tenant {name}"),
@@ -46,6 +49,15 @@ pub(crate) async fn run(session: &Session, name: &TenantName, percent: Option<u3
         format!("{rule}\nin the last 24 hours, it lost {}{}", quantity_text(lost), raised.unwrap_or_default())
     });
     Ok(())
+}
+
+/// The reply of `tenant alarm`.
+#[derive(Serialize)]
+struct AlarmJson {
+    tenant: String,
+    alarm_percent: Option<u32>,
+    raised: bool,
+    lost: QuantityJson,
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! `clusterctl tenant busy`: the tenants with the most requests, bytes or waiting time in the last minute.
 
+use std::collections::BTreeMap;
+
 use monitor::load::Rates;
 use proto::wire;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::output::{duration, size, table, view};
 use crate::shared::session::Session;
@@ -67,15 +69,26 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         idle = format!("tenant {only} was not among the busiest");
     }
     let period_ms = status.busiest.as_ref().map_or(0, |busiest| busiest.period_ms);
-    let value = json!({
-        "view_of": status.leader_id, "term": status.term, "period_ms": period_ms,
-        "tenants": all.iter().map(Busy::to_json).collect::<Value>(),
-    });
+    let value = BusiestJson {
+        view_of: status.leader_id,
+        term: status.term,
+        period_ms,
+        tenants: all.iter().map(Busy::reply).collect(),
+    };
     session.format.print(&value, || view(&status, &to_text(&all, period_ms, &idle)));
     if !all.is_empty() {
         session.say(ADVICE);
     }
     Ok(())
+}
+
+/// The reply of `tenant busy`.
+#[derive(Serialize)]
+struct BusiestJson {
+    view_of: u64,
+    term: u64,
+    period_ms: u64,
+    tenants: Vec<BusyJson>,
 }
 
 /// The tenants of the status in the order that the operator has asked for.
@@ -130,13 +143,30 @@ impl Busy {
         row
     }
 
-    fn to_json(&self) -> Value {
-        let mut value = json!({ "name": self.name });
+    fn reply(&self) -> BusyJson {
+        let mut places = BTreeMap::new();
         for Rates { place, requests_per_s, bytes_per_s, wait_seconds } in self.places {
-            value[place] = json!({ "requests_per_s": requests_per_s, "bytes_per_s": bytes_per_s, "wait_seconds": wait_seconds });
+            places.insert(place, RatesJson { requests_per_s, bytes_per_s, wait_seconds });
         }
-        value
+        BusyJson { name: self.name.clone(), places }
     }
+}
+
+/// The load of one tenant.
+#[derive(Serialize)]
+struct BusyJson {
+    name: String,
+    /// Each place is a field of its own.
+    #[serde(flatten)]
+    places: BTreeMap<&'static str, RatesJson>,
+}
+
+/// The load of a tenant at one place.
+#[derive(Serialize)]
+struct RatesJson {
+    requests_per_s: f64,
+    bytes_per_s: f64,
+    wait_seconds: Option<f64>,
 }
 
 /// A single request in the period does not look like none.
@@ -165,7 +195,15 @@ fn wait(seconds: Option<f64>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
+
+    impl Busy {
+        fn to_json(&self) -> Value {
+            json!(self.reply())
+        }
+    }
 
     fn load(requests: u64, bytes: u64, waited_us: u64) -> Option<wire::Load> {
         Some(wire::Load { requests, bytes, waited_us })

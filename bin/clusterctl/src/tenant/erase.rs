@@ -10,18 +10,18 @@ use proto::wire::change_request::Change;
 use proto::wire::{self, Sealing, TenantKey, TenantKeys};
 use proto::{ErrorCode, Failure, TenantName};
 use s3::TENANT_KEY_TTL;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::s3::copies::Copies;
-use crate::s3::encryption::Census;
+use crate::s3::encryption::{Census, CensusJson};
 use crate::s3::rotate::{self, Pace};
-use crate::shared::approval::Request;
+use crate::shared::approval::{self, Request, RequestJson};
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::{labelled, note, quantity_text, time};
 use crate::shared::question::confirm_plan;
 use crate::shared::session::Session;
 use crate::shared::tenant_keys::{erase_command, is_of_former, names};
-use crate::shared::{approval, progress, tenant_keys};
+use crate::shared::{progress, tenant_keys};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -159,14 +159,41 @@ impl Plan {
         lines.join("\n")
     }
 
-    fn to_json(&self, stage: &str) -> Value {
+    fn to_json(&self, stage: &str) -> ErasureJson {
         let [keys, erased] =
             [&self.row.keys, &self.row.erased].map(|keys| names(keys.iter().map(|key| key.id)));
-        json!({
-            "tenant": self.row.tenant, "stage": stage, "keys": keys, "erased_keys": erased, "versions": self.census.to_json(),
-            "sealing_keys": self.sealing_keys(),
-        })
+        ErasureJson {
+            tenant: self.row.tenant.clone(),
+            stage: stage.to_owned(),
+            keys,
+            erased_keys: erased,
+            versions: self.census.to_json(),
+            sealing_keys: self.sealing_keys(),
+            request: None,
+            earlier: None,
+            erased_ms: None,
+        }
     }
+}
+
+/// The reply of `tenant erase`.
+#[derive(Serialize)]
+struct ErasureJson {
+    tenant: String,
+    stage: String,
+    keys: Vec<String>,
+    erased_keys: Vec<String>,
+    versions: CensusJson,
+    sealing_keys: Vec<String>,
+    /// Only the stage `requested` has this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    request: Option<RequestJson>,
+    /// Only the plan for a tenant that has erased keys already has this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    earlier: Option<Box<ErasureJson>>,
+    /// Absent until the keys are removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    erased_ms: Option<u64>,
 }
 
 async fn request(
@@ -188,7 +215,7 @@ async fn request(
     confirm_plan(session, arguments.pace.yes, &plan.text(), "erase the keys?")?;
     let (request, mut value) =
         (Request::sign_once(session, &admin, change).await?, plan.to_json("requested"));
-    value["request"] = json!(request.to_json());
+    value.request = Some(request.to_json());
     session.format.print(&value, || request.to_text());
     request.outcome()
 }
@@ -207,7 +234,7 @@ async fn show_plan(session: &Session, cluster: &Cluster<Host>, plan: &Plan) -> a
                 State { value: earlier.to_json("keys_removed"), text: labelled("earlier", &text) }
             }
         };
-        value["earlier"] = state.value;
+        value.earlier = Some(Box::new(state.value));
         text = format!("{}\n\nThe tenant has further keys. This is the plan for them:\n{text}", state.text);
     }
     session.format.print(&value, || text);
@@ -247,7 +274,7 @@ async fn key_file(session: &Session, cluster: &Cluster<Host>) -> anyhow::Result<
 
 /// The report on an erasure that has begun.
 struct State {
-    value: Value,
+    value: ErasureJson,
     text: String,
 }
 
@@ -300,7 +327,7 @@ fn state(plan: &Plan, file: &KeyFile, rotation: &str) -> State {
         }
     };
     let mut value = plan.to_json(stage);
-    value["erased_ms"] = erased_ms.into();
+    value.erased_ms = Some(erased_ms);
     State { value, text: lines.join("\n") }
 }
 

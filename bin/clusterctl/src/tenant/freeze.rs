@@ -3,7 +3,7 @@
 use client::Cluster;
 use os::Host;
 use proto::{ErrorCode, TenantName, wire};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::shared::bucket_settings::rule_text;
 use crate::shared::output::{count, note};
@@ -25,7 +25,7 @@ pub(crate) struct Tenants {
 pub(crate) async fn freeze(session: &Session, tenants: &Tenants) -> anyhow::Result<()> {
     let name = tenants.name.as_ref();
     session.admin().await?.freeze(name).await?;
-    let value = json!({ "tenant": name.map(TenantName::as_str), "all": tenants.all, "frozen": true });
+    let value = FrozenJson { tenant: name.map(TenantName::as_str), all: tenants.all, frozen: true };
     session.format.print(&value, || {
         let effect = "reads go on, writes and deletes are refused, and nothing expires or is purged";
         match name {
@@ -37,6 +37,14 @@ pub(crate) async fn freeze(session: &Session, tenants: &Tenants) -> anyhow::Resu
         }
     });
     Ok(())
+}
+
+/// The reply of `tenant freeze`.
+#[derive(Serialize)]
+struct FrozenJson<'a> {
+    tenant: Option<&'a str>,
+    all: bool,
+    frozen: bool,
 }
 
 pub(crate) async fn thaw(session: &Session, tenants: &Tenants) -> anyhow::Result<()> {
@@ -63,7 +71,7 @@ pub(crate) async fn thaw(session: &Session, tenants: &Tenants) -> anyhow::Result
         }
     }
     admin.thaw(name).await?;
-    session.format.print(&json!({ "thawed": frozen }), || match (name, &frozen[..]) {
+    session.format.print(&ThawedJson { thawed: &frozen }, || match (name, &frozen[..]) {
         (Some(name), []) => format!("tenant {name} is not frozen"),
         (None, []) => "no tenant is frozen".to_owned(),
         (_, [name]) => {
@@ -82,6 +90,12 @@ pub(crate) async fn thaw(session: &Session, tenants: &Tenants) -> anyhow::Result
         ));
     }
     Ok(())
+}
+
+/// The reply of `tenant thaw`: the tenants that were frozen.
+#[derive(Serialize)]
+struct ThawedJson<'a> {
+    thawed: &'a [&'a str],
 }
 
 /// A restore from the portal during the freeze. The versions that it has deleted are purged a grace period after the thaw.

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use proto::limits::DAY_MS;
 use proto::{ErrorCode, Serial, TenantName, Timestamp, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use crate::s3::key::{key_json, key_table};
+use crate::s3::key::{AccessKeyJson, key_json, key_table};
 use crate::shared::arguments::parse_time;
-use crate::shared::json::quantity_json;
+use crate::shared::json::{QuantityJson, quantity_json};
 use crate::shared::output::{count, exact_time, labelled, quantity_text, table, time};
 use crate::shared::progress::spinner;
 use crate::shared::session::Session;
@@ -51,7 +51,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         admin.set_loss_rules(set).await?;
         let (had_alarm, is_frozen) = (ledger.alarm.is_some(), ledger.frozen.is_some());
         session.format.print(
-            &json!({ "tenant": name.as_str(), "closed": had_alarm, "frozen": is_frozen }),
+            &ClosedJson { tenant: name.as_str().to_owned(), closed: had_alarm, frozen: is_frozen },
             || {
                 let frozen = is_frozen
                     .then(|| format!("\nit is still frozen; to end that: clusterctl tenant thaw {name}"));
@@ -76,6 +76,14 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     reading.finish_and_clear();
     session.format.print(&report.to_json(), || report.to_text());
     Ok(())
+}
+
+/// The reply with `--close`.
+#[derive(Serialize)]
+struct ClosedJson {
+    tenant: String,
+    closed: bool,
+    frozen: bool,
 }
 
 /// The changes that the actor of the alarm made until a time. A restore to that time keeps them.
@@ -142,30 +150,49 @@ impl Report {
         self.earlier.first().map(|event| self.restore_command(event.time_ms.saturating_sub(1)))
     }
 
-    fn to_json(&self) -> Value {
+    fn to_json(&self) -> ReportJson {
         let ledger = &self.ledger;
-        let activity = |sum: &wire::Activity| {
-            json!({
-                "actor": actor_json(sum.actor.as_ref()), "first_ms": sum.first_ms, "last_ms": sum.last_ms,
-                "put": quantity_json(sum.put.unwrap_or_default()), "lost": quantity_json(sum.lost.unwrap_or_default()),
-                "settings": sum.settings, "tags": sum.tags, "locks": sum.locks, "acls": sum.acls,
-            })
+        let activity = |sum: &wire::Activity| ActivityJson {
+            actor: actor_json(sum.actor.as_ref()),
+            first_ms: sum.first_ms,
+            last_ms: sum.last_ms,
+            put: quantity_json(sum.put.unwrap_or_default()),
+            lost: quantity_json(sum.lost.unwrap_or_default()),
+            settings: sum.settings,
+            tags: sum.tags,
+            locks: sum.locks,
+            acls: sum.acls,
         };
-        let event = |event: &wire::Event| json!({ "time_ms": event.time_ms, "actor": actor_json(event.actor.as_ref()), "act": event.act, "detail": event.detail });
-        let alarm = ledger.alarm.as_ref().map(|it| {
-            json!({ "began_ms": it.began_ms, "actor": actor_json(it.actor.as_ref()), "versions": it.versions, "bytes": it.bytes })
+        let event = |event: &wire::Event| EventJson {
+            time_ms: event.time_ms,
+            actor: actor_json(event.actor.as_ref()),
+            act: event.act.clone(),
+            detail: event.detail.clone(),
+        };
+        let alarm = ledger.alarm.as_ref().map(|it| AlarmJson {
+            began_ms: it.began_ms,
+            actor: actor_json(it.actor.as_ref()),
+            versions: it.versions,
+            bytes: it.bytes,
         });
-        json!({
-            "tenant": ledger.tenant, "since_ms": self.since_ms, "alarm": alarm,
-            "frozen": ledger.frozen.as_ref().map(|it| json!({ "since_ms": it.since_ms, "by": it.reason })),
-            "deleted_versions": ledger.deleted_versions, "deleted_bytes": ledger.deleted_bytes,
-            "complete_from_ms": ledger.complete_from_ms,
-            "actors": self.actors.iter().map(activity).collect::<Value>(),
-            "events": self.events.iter().map(event).collect::<Value>(),
-            "earlier_events": self.earlier.iter().map(event).collect::<Value>(),
-            "keys": self.keys.iter().map(key_json).collect::<Value>(),
-            "restore": self.restore_command(self.since_ms), "restore_earlier": self.earlier_command(),
-        })
+        ReportJson {
+            tenant: ledger.tenant.clone(),
+            since_ms: self.since_ms,
+            alarm,
+            frozen: ledger
+                .frozen
+                .as_ref()
+                .map(|it| FrozenJson { since_ms: it.since_ms, by: it.reason.clone() }),
+            deleted_versions: ledger.deleted_versions,
+            deleted_bytes: ledger.deleted_bytes,
+            complete_from_ms: ledger.complete_from_ms,
+            actors: self.actors.iter().map(activity).collect(),
+            events: self.events.iter().map(event).collect(),
+            earlier_events: self.earlier.iter().map(event).collect(),
+            keys: self.keys.iter().map(key_json).collect(),
+            restore: self.restore_command(self.since_ms),
+            restore_earlier: self.earlier_command(),
+        }
     }
 
     fn to_text(&self) -> String {
@@ -267,6 +294,65 @@ impl Report {
     }
 }
 
+/// The reply of `tenant incident`.
+#[derive(Serialize)]
+struct ReportJson {
+    tenant: String,
+    since_ms: u64,
+    alarm: Option<AlarmJson>,
+    frozen: Option<FrozenJson>,
+    deleted_versions: u64,
+    deleted_bytes: u64,
+    complete_from_ms: u64,
+    actors: Vec<ActivityJson>,
+    events: Vec<EventJson>,
+    earlier_events: Vec<EventJson>,
+    keys: Vec<AccessKeyJson>,
+    /// The command that undoes the changes.
+    restore: String,
+    /// The command that undoes the earlier events, too.
+    restore_earlier: Option<String>,
+}
+
+/// The freeze of the tenant.
+#[derive(Serialize)]
+struct FrozenJson {
+    since_ms: u64,
+    by: String,
+}
+
+/// The losses that have raised the alarm.
+#[derive(Serialize)]
+struct AlarmJson {
+    began_ms: u64,
+    actor: ActorJson,
+    versions: u64,
+    bytes: u64,
+}
+
+/// A change of a bucket, a rule, a key or a limit.
+#[derive(Serialize)]
+struct EventJson {
+    time_ms: u64,
+    actor: ActorJson,
+    act: String,
+    detail: String,
+}
+
+/// The sum of the changes of one actor.
+#[derive(Serialize)]
+struct ActivityJson {
+    actor: ActorJson,
+    first_ms: u64,
+    last_ms: u64,
+    put: QuantityJson,
+    lost: QuantityJson,
+    settings: u64,
+    tags: u64,
+    locks: u64,
+    acls: u64,
+}
+
 fn events_table(events: &[wire::Event]) -> String {
     let row = |event: &wire::Event| {
         vec![
@@ -288,11 +374,19 @@ fn actor_text(actor: Option<&wire::Actor>) -> String {
     actor.cloned().unwrap_or_default().to_string()
 }
 
-fn actor_json(actor: Option<&wire::Actor>) -> Value {
+fn actor_json(actor: Option<&wire::Actor>) -> ActorJson {
     let wire::Actor { identity, serial, access_key } = actor.cloned().unwrap_or_default();
     let given = |text: String| Some(text).filter(|text| !text.is_empty());
     let serial = (!serial.is_empty()).then(|| Serial::new(&serial).to_string());
-    json!({ "identity": given(identity), "serial": serial, "access_key": given(access_key) })
+    ActorJson { identity: given(identity), serial, access_key: given(access_key) }
+}
+
+/// The certificate and the access key with which a change was made.
+#[derive(Serialize)]
+struct ActorJson {
+    identity: Option<String>,
+    serial: Option<String>,
+    access_key: Option<String>,
 }
 
 #[cfg(test)]

@@ -5,10 +5,10 @@ use std::num::NonZeroU64;
 
 use proto::limits::NO_QUOTA;
 use proto::{ErrorCode, Failure, TenantName, TypedSize, wire};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::shared::arguments::{Limit, Rate};
-use crate::shared::loss_limits::{self, LossLimits};
+use crate::shared::loss_limits::{self, LossLimitJson, LossLimits};
 use crate::shared::session::Session;
 
 /// Rate limits on the command line.
@@ -52,20 +52,29 @@ pub(crate) async fn run(
     let wire::Tenant { rate_limit: limit, ledger: status, .. } = tenant.ok_or_else(missing)?;
     let wire::RateLimit { requests_per_s, bytes_per_s } = limit.unwrap_or_default();
     let mut value =
-        json!({ "tenant": name.as_str(), "requests_per_s": requests_per_s, "bytes_per_s": bytes_per_s });
+        LimitsJson { tenant: name.as_str().to_owned(), requests_per_s, bytes_per_s, deleted_limit: None };
     let mut lines = vec![match limit {
         Some(limit) => format!("tenant {name}: at most {} at each gateway", text(limit)),
         None => format!("tenant {name} has no rate limit"),
     }];
     if let Some(wire::LedgerStatus { ledger, lost, .. }) = status {
         let limit = ledger.and_then(|ledger| ledger.limit);
-        if let Some(limit) = limit {
-            value["deleted_limit"] = loss_limits::to_json(limit);
-        }
+        value.deleted_limit = limit.map(loss_limits::to_json);
         lines.push(loss_limits::tenant_text(name, limit, lost.unwrap_or_default()));
     }
     session.format.print(&value, || lines.join("\n"));
     Ok(())
+}
+
+/// The reply of `tenant limit`.
+#[derive(Serialize)]
+struct LimitsJson {
+    tenant: String,
+    requests_per_s: Option<u64>,
+    bytes_per_s: Option<u64>,
+    /// Absent without a limit on deleted data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted_limit: Option<LossLimitJson>,
 }
 
 /// For example `500 requests/s, 50 MB/s (47.7 MiB/s)`.

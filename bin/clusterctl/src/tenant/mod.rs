@@ -12,7 +12,7 @@ pub(crate) mod restore;
 use clap::Subcommand;
 use proto::wire::change_request::Change;
 use proto::{TenantName, wire};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::shared::approval::remove_empty;
 use crate::shared::loss_limits;
@@ -156,12 +156,34 @@ async fn list_tenants(session: &Session) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn tenant_json(t: &wire::Tenant) -> Value {
+fn tenant_json(t: &wire::Tenant) -> TenantJson {
     let limit = t.rate_limit.unwrap_or_default();
-    Deleted::of(t).add_to(json!({
-        "id": t.id, "name": t.name, "buckets": t.buckets, "objects": t.objects, "bytes": t.bytes, "created_ms": t.created_ms,
-        "requests_per_s": limit.requests_per_s, "bytes_per_s": limit.bytes_per_s,
-    }))
+    TenantJson {
+        id: t.id,
+        name: t.name.clone(),
+        buckets: t.buckets,
+        objects: t.objects,
+        bytes: t.bytes,
+        created_ms: t.created_ms,
+        requests_per_s: limit.requests_per_s,
+        bytes_per_s: limit.bytes_per_s,
+        deleted: Deleted::of(t),
+    }
+}
+
+/// A tenant, for `tenant create` and `tenant ls`.
+#[derive(Serialize)]
+struct TenantJson {
+    id: u32,
+    name: String,
+    buckets: u32,
+    objects: u64,
+    bytes: u64,
+    created_ms: u64,
+    requests_per_s: Option<u64>,
+    bytes_per_s: Option<u64>,
+    #[serde(flatten)]
+    deleted: Deleted,
 }
 
 /// Removes a tenant without buckets, or a tenant with all its buckets.
@@ -182,10 +204,17 @@ async fn remove_tenant(session: &Session, name: &TenantName, deletion: &Deletion
     let change = Change::DeleteTenant(wire::DeleteTenant { tenant: name.to_string(), ..Default::default() });
     let admin = session.admin().await?;
     remove_empty(session, change, admin.delete_tenant(name), &format!("tenant rm {name}")).await?;
-    session
-        .format
-        .print(&json!({ "tenant": name.as_str(), "removed": true }), || format!("tenant {name} is removed"));
+    session.format.print(&RemovedJson { tenant: name.as_str().to_owned(), removed: true }, || {
+        format!("tenant {name} is removed")
+    });
     Ok(())
+}
+
+/// The reply of `tenant rm` for a tenant without buckets.
+#[derive(Serialize)]
+struct RemovedJson {
+    tenant: String,
+    removed: bool,
 }
 
 /// Sets the quota of a tenant.

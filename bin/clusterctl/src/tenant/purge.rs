@@ -1,13 +1,15 @@
 //! `clusterctl tenant purge`: ends the grace period of one tenant's deleted versions.
 
+use std::collections::BTreeMap;
+
 use anyhow::{bail, ensure};
 use proto::wire::change_request::Change;
 use proto::{ErrorCode, Failure, TenantName, Timestamp, wire};
-use serde_json::{Map, Value, json};
+use serde::Serialize;
 
-use crate::shared::approval::Request;
+use crate::shared::approval::{Request, RequestJson};
 use crate::shared::arguments::parse_time;
-use crate::shared::json::quantity_json;
+use crate::shared::json::{QuantityJson, quantity_json};
 use crate::shared::output::{exact_time, labelled, quantity_text, size, table, time};
 use crate::shared::progress::spinner;
 use crate::shared::question::confirm_plan;
@@ -54,7 +56,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     confirm_plan(session, arguments.yes, &text, "destroy them for good?")?;
     let change = Change::PurgeDeleted(wire::PurgeDeleted { tenant: name.to_string(), until_ms });
     let request = Request::sign(session, &admin, change, true).await?;
-    value["request"] = json!(request.to_json());
+    value.request = Some(request.to_json());
     session.format.print(&value, || request.to_text());
     request.outcome()
 }
@@ -65,15 +67,32 @@ fn total(plan: &wire::PlanPurgeReply) -> wire::Quantity {
     total
 }
 
-fn plan_json(name: &TenantName, until_ms: u64, plan: &wire::PlanPurgeReply) -> Value {
-    let buckets: Map<_, _> =
-        plan.buckets.iter().map(|(name, it)| (name.clone(), quantity_json(*it))).collect();
+fn plan_json(name: &TenantName, until_ms: u64, plan: &wire::PlanPurgeReply) -> PurgeJson {
+    let buckets = plan.buckets.iter().map(|(name, it)| (name.clone(), quantity_json(*it))).collect();
     let wire::Quantity { versions, bytes } = total(plan);
-    json!({
-        "tenant": name.as_str(), "until_ms": until_ms, "versions": versions, "bytes": bytes, "buckets": buckets,
-        "first_ms": (versions > 0).then_some(plan.first_ms), "last_ms": (versions > 0).then_some(plan.last_ms),
-        "request": null,
-    })
+    PurgeJson {
+        tenant: name.as_str().to_owned(),
+        until_ms,
+        versions,
+        bytes,
+        buckets,
+        first_ms: (versions > 0).then_some(plan.first_ms),
+        last_ms: (versions > 0).then_some(plan.last_ms),
+        request: None,
+    }
+}
+
+/// The reply of `tenant purge`: the plan, and the request if it is signed.
+#[derive(Serialize)]
+struct PurgeJson {
+    tenant: String,
+    until_ms: u64,
+    versions: u64,
+    bytes: u64,
+    buckets: BTreeMap<String, QuantityJson>,
+    first_ms: Option<u64>,
+    last_ms: Option<u64>,
+    request: Option<RequestJson>,
 }
 
 fn plan_text(ledger: &wire::Ledger, until_ms: u64, plan: &wire::PlanPurgeReply) -> String {
