@@ -13,7 +13,6 @@ use os::{Host, HostOptions};
 use proof::{Checkpoint, Options, Progress, Prover, SignedReport, Verdict};
 use proto::{Identity, Timestamp};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use crate::shared::arguments::Rate;
 use crate::shared::exit::{EXIT_NOT_WHOLE, EXIT_UNREADABLE};
@@ -95,7 +94,7 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
     report.as_deref().map(check_new).transpose()?;
     let cluster = session.connect().await?.id().map(|id| id.to_string());
     let sample = (!all).then_some(sample);
-    let file = ProgressFile::new(resume.as_deref(), json!(["prove", cluster, sample, recoding]));
+    let file = ProgressFile::new(resume.as_deref(), &("prove", cluster, sample, recoding));
     let checkpoint = file.load_or(Saved { passed: None })?.passed;
     if let Some(passed) = &checkpoint {
         let began = Timestamp::from_millis(passed.began_ms);

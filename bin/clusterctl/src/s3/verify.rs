@@ -18,7 +18,6 @@ use proto::limits::NULL_VERSION;
 use proto::text::with_causes;
 use proto::{BucketName, ErrorCode, wire};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::{count, size, table};
@@ -86,10 +85,9 @@ pub(super) async fn run(
     let is_of_all = only.is_none() && session.tenant.is_none() && session.is_operator();
     let tenant = if is_of_all { None } else { Some(session.tenant().await?) };
     let owner = tenant.as_ref().map(|tenant| tenant.name().as_str());
-    let subject =
-        json!(["s3 verify", cluster.id().map(|id| id.to_string()), owner, only.map(BucketName::as_str)]);
+    let subject = ("s3 verify", cluster.id().map(|id| id.to_string()), owner, only.map(BucketName::as_str));
+    let file = ProgressFile::new(resume, &subject);
     let buckets = buckets(&cluster, tenant, only).await?;
-    let file = ProgressFile::new(resume, subject);
     let mut report = file.load_or(Report::default())?;
     if report.bytes_read > 0 {
         session.say(&format!("continuing after {}", size(report.bytes_read)));

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::new_file;
-use super::output::complain;
+use super::output::{complain, sorted_json};
 
 const FORMAT: u32 = 1;
 const SAVE_EVERY: Duration = Duration::from_secs(2);
@@ -34,8 +34,8 @@ pub(crate) struct ProgressFile<'a> {
 }
 
 impl<'a> ProgressFile<'a> {
-    pub(crate) fn new(path: Option<&'a Path>, subject: Value) -> Self {
-        Self { path, subject, next_save: Lock::new(Instant::now()) }
+    pub(crate) fn new(path: Option<&'a Path>, subject: &impl Serialize) -> Self {
+        Self { path, subject: sorted_json(subject), next_save: Lock::new(Instant::now()) }
     }
 
     /// Returns the stored progress. A new file gets `first` at once, so that a wrong path fails before the work.

@@ -9,7 +9,6 @@ use anyhow::{Context, ensure};
 use proto::wire::{self, Collection, SitePhase};
 use proto::{Timestamp, printable};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::Bandwidth;
 use crate::shared::arguments::parse_time;
@@ -64,9 +63,9 @@ pub(super) async fn run(
         ((!arguments.all).then_some(arguments.sample), arguments.as_of.map(|it| it.as_millis().max(1)));
     let (tenant, is_drill) = (session.tenant.as_ref().map(ToString::to_string), sealing.is_some());
     let mut vault = super::read_vault(&cluster, asked_ms.unwrap_or(u64::MAX)).await?;
-    let subject = json!([cluster.id().map(|id| id.to_string()), tenant, sample, asked_ms, is_drill]);
+    let subject = (cluster.id().map(|id| id.to_string()), &tenant, sample, asked_ms, is_drill);
     let as_of_ms = vault.points.values().map(|point| point.completed_ms).max().unwrap_or(1);
-    let file = ProgressFile::new(arguments.resume.as_deref(), subject);
+    let file = ProgressFile::new(arguments.resume.as_deref(), &subject);
     let saved = file.load_or(Saved { as_of_ms, state: CheckState::default() })?;
     if arguments.resume.is_some() {
         vault = super::read_vault(&cluster, saved.as_of_ms).await?;
@@ -223,8 +222,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("progress");
         let open = |subject: &str, as_of_ms| {
-            ProgressFile::new(Some(&file), subject.into())
-                .load_or(Saved { as_of_ms, state: CheckState::default() })
+            ProgressFile::new(Some(&file), &subject).load_or(Saved { as_of_ms, state: CheckState::default() })
         };
         assert_eq!([5, 6].map(|as_of_ms| open("a", as_of_ms).unwrap().as_of_ms), [5, 5]);
         assert!(open("b", 5).is_err());
