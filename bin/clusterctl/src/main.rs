@@ -16,6 +16,8 @@ mod energy;
 mod group;
 mod health;
 mod import;
+#[cfg(test)]
+mod layers;
 mod lock;
 mod maintenance;
 mod meta;
