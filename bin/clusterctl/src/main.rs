@@ -1,4 +1,14 @@
 //! The operators' tool of Cadole.
+//!
+//! The modules form three layers, and imports lead only downwards:
+//!
+//! - [`cli`] parses the command line, and leads each top-level word to its module.
+//! - Each top-level word of `clusterctl --help` has a module of its name, such as [`tenant`] or [`can_stop`]. It has the
+//!   subcommands and flags of the word, their work, their text, and the types of their JSON replies.
+//! - [`shared`] has the parts that several commands use: the connection, output, questions, approvals and files.
+//!
+//! A command may build on another one, as `disk drain` does on [`task`], but they must form no cycle. If two commands need each
+//! other, move their common part to [`shared`]. The tests in `layers.rs` enforce these rules.
 
 // A tool for operators: it reads files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
