@@ -7,12 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::ExitCode;
 
-use ::s3::verify;
 use anyhow::Context;
 use bytes::Bytes;
 use client::{Bucket, Cluster, GetOptions, S3Object, Tenant};
 use indicatif::ProgressBar;
-use keys::{KeyError, TenantKeychain};
+use keys::{KeyError, TenantKeychain, verify};
 use os::Host;
 use proto::limits::NULL_VERSION;
 use proto::text::with_causes;
