@@ -14,12 +14,11 @@
 //!
 //! Only [`raft`] and [`server`] wait or read a clock. The other modules are plain functions and structs.
 
-pub mod heal;
 pub mod health;
+pub mod leader;
 pub mod options;
 pub mod planning;
 pub mod raft;
-pub mod recoder;
 pub mod server;
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ pub fn layout<'a>(state: &'a MetaState, fills: &'a Fills) -> Layout<'a> {
 }
 
 /// The layout of the state's data on a changed copy of its map.
-pub(super) fn layout_of<'a>(state: &MetaState, map: &'a ClusterMap, fills: &'a Fills) -> Layout<'a> {
+pub(crate) fn layout_of<'a>(state: &MetaState, map: &'a ClusterMap, fills: &'a Fills) -> Layout<'a> {
     Layout::new(map, fills, |group| state.bytes_per_slot(group, state.group_bytes(group.id)))
 }
 

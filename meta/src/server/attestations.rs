@@ -16,7 +16,7 @@ use state::guards::purge::NextPurge;
 use tracing::warn;
 
 use super::service::{ServerState, failed};
-use crate::planning::purge_turns::PurgeTurns;
+use crate::leader::deletion::purge_turns::PurgeTurns;
 
 /// The leader's rounds have time signed when the last signatures are this old, so requests need not wait for that.
 pub(super) const SIGN_AFTER_MS: u64 = UNWITNESSED_MS_MAX - 60_000;

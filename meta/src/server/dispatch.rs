@@ -16,7 +16,7 @@ use state::versions::uploads;
 
 use super::changes::Sender;
 use super::service::{ServerState, failed};
-use crate::recoder;
+use crate::leader::recode;
 
 impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn answer(
@@ -151,7 +151,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 self.scan(|state, kv| state.trace_extent(kv, &trace)).await.map(Reply::TraceExtent)
             }
             Call::PlanRecode(plan) => self
-                .search(|state, _| recoder::plan(state, &plan.order.unwrap_or_default(), &self.fills(state)))
+                .search(|state, _| recode::plan(state, &plan.order.unwrap_or_default(), &self.fills(state)))
                 .await
                 .map(Reply::PlanRecode),
             Call::BeginBackup(begin) => self.begin_backup(begin).await.map(Reply::BeginBackup),

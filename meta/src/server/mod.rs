@@ -16,13 +16,12 @@ mod attestations;
 mod backups;
 mod changes;
 mod completions;
-mod deleting;
 mod dispatch;
 mod failover;
 mod fairness;
 mod follower;
+mod jobs;
 mod keys;
-mod leading;
 mod ledgers;
 mod moved;
 mod observer;
@@ -31,7 +30,6 @@ mod preview;
 mod probes;
 mod queries;
 mod reach;
-mod recoding;
 mod service;
 mod silent_puts;
 mod sites;
@@ -59,6 +57,7 @@ use crate::raft::peers::Peers;
 use crate::raft::peers::addresses::Addresses;
 use crate::raft::replica::Replica;
 use crate::raft::root::RaftStore;
+use crate::server::jobs::{bulk, recoding, rounds};
 use service::{ServerState, Service};
 
 pub use crate::raft::root::RaftStoreError;
@@ -157,10 +156,10 @@ impl<E: DaemonEnv> Server<E> {
         let observer = Observer::new(service.clone(), local.clone());
         let mut tasks = vec![
             env.spawn().spawn("meta-serve", serve(env.clone(), local, listener, service.clone())),
-            env.spawn().spawn("meta-lead", leading::lead(service.clone())),
+            env.spawn().spawn("meta-lead", rounds::lead(service.clone())),
             env.spawn().spawn("meta-failover", failover::watch_leader(service.clone())),
             env.spawn().spawn("meta-reach", reach::watch(service.clone())),
-            env.spawn().spawn("meta-delete", deleting::run(service.clone())),
+            env.spawn().spawn("meta-delete", bulk::run(service.clone())),
             env.spawn().spawn("meta-recode", recoding::run(service.clone())),
             env.spawn().spawn("meta-space", space::watch(service.clone())),
             env.spawn().spawn("meta-log", space::bound_log(service.clone())),

@@ -15,8 +15,8 @@ use placement::{Health, Node};
 use proto::limits::SLOTS_MAX;
 use proto::{DiskId, Failure, Identity, NodeId, wire};
 
-use super::leading::update_health;
 use super::service::ServerState;
+use crate::server::jobs::rounds::update_health;
 
 /// Time for the late nodes to answer, before all nodes are probed.
 const FIRST_PROBE: Duration = Duration::from_millis(100);

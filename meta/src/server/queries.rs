@@ -19,10 +19,10 @@ use state::map::work::batching::Batching;
 use state::{Error, MetaState};
 
 use super::changes::Sender;
-use super::leading::update_health;
 use super::service::{LeaderState, Rows, ServerState, failed};
-use crate::planning::pace::move_limit;
-use crate::planning::scrub;
+use crate::leader::scrub::progress;
+use crate::leader::tasks::pace::move_limit;
+use crate::server::jobs::rounds::update_health;
 
 /// Number of substitute groups that are formed at a time, so that writers spread.
 const SUBSTITUTES: u32 = 8;
@@ -175,7 +175,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 work: assign::has_work(state, node),
                 repair_bytes_per_s: throttle.repair_bytes_per_s,
                 move_bytes_per_s: move_limit(state, node, &throttle),
-                scrubs: scrub::orders(state, node),
+                scrubs: progress::orders(state, node),
                 level: state.level().number(),
                 may_register: false,
                 grants: state.grant_rules(),

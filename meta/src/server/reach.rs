@@ -8,9 +8,9 @@ use futures_util::future::join_all;
 use placement::Node;
 use tracing::warn;
 
-use super::leading::round_pause;
 use super::service::{ServerState, Service};
 use crate::health::reachability::Reachability;
+use crate::server::jobs::rounds::round_pause;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -14,13 +14,13 @@ use state::{Cost, Growth};
 use tracing::warn;
 
 use super::changes::Sender;
-use super::leading::round_pause;
 use super::service::{ServerState, Service};
 use crate::planning::demand::{Demand, Ration};
 use crate::planning::metadata_room::{MetadataRoom, deciding_volume};
 use crate::raft::node::retention::Retention;
 use crate::raft::node::sequencer::CostCheck;
 use crate::raft::replica::TABLES;
+use crate::server::jobs::rounds::round_pause;
 
 /// How long a look at the file systems may take. The last result counts until then.
 const VOLUMES_WITHIN: Duration = Duration::from_secs(1);

@@ -12,8 +12,8 @@ use state::map::tasks::ExistingTask;
 
 use super::changes::Sender;
 use super::service::{ServerState, failed};
+use crate::leader::tasks::plan::plan;
 use crate::planning::capacity::shortage_for_domain;
-use crate::planning::plan::plan;
 use crate::planning::whatif::what_if;
 
 impl<E: DaemonEnv> ServerState<E> {

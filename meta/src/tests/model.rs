@@ -8,7 +8,7 @@ use state::features::get;
 use wire::precondition::Condition;
 
 use super::*;
-use crate::heal::{DiskConditions, Healer};
+use crate::leader::healer::{DiskConditions, Healer};
 
 pub(super) const RACKS: u32 = 4;
 

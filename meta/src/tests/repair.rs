@@ -6,7 +6,7 @@ use state::map::work::assign::Cursors;
 use state::map::work::batching::Batching;
 
 use super::*;
-use crate::heal::{DiskConditions, Healer};
+use crate::leader::healer::{DiskConditions, Healer};
 
 /// A node fills the missing slot of a commit. Only a report that fits the state counts.
 #[test]

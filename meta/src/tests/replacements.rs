@@ -2,7 +2,7 @@
 
 use super::repair::other_disk;
 use super::*;
-use crate::heal::{DiskConditions, Healer};
+use crate::leader::healer::{DiskConditions, Healer};
 
 /// Carries out the healer's moves with these disks out, until there are none. Only the given nodes work. Returns the number of
 /// moves.

@@ -6,8 +6,8 @@ use wire::change_request::Change;
 
 use super::cluster::protection::sign;
 use super::*;
+use crate::leader::tasks::plan::plan;
 use crate::planning::capacity::shortage_for_domain;
-use crate::planning::plan::plan;
 use crate::planning::room::Room;
 
 #[test]

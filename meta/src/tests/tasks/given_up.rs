@@ -1,7 +1,7 @@
 //! Tests of disks that are given up while another task runs or is paused.
 
 use super::*;
-use crate::planning::plan::plan;
+use crate::leader::tasks::plan::plan;
 
 /// Node 5 starts without its second disk.
 fn without_disk_10(cluster: &mut Cluster) {

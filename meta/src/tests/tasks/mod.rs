@@ -11,7 +11,7 @@ use proto::{DiskId, TaskId};
 use wire::{TaskKind, TaskState};
 
 use super::*;
-use crate::heal::{DiskConditions, Healer};
+use crate::leader::healer::{DiskConditions, Healer};
 
 fn begin(cluster: &mut Cluster, kind: TaskKind, node: u32, disk: u32) -> Action {
     let command_id = cluster.command_id();
@@ -562,7 +562,7 @@ fn a_rebalance_ends() {
 /// not. A task that runs already has no plan.
 #[test]
 fn plans() {
-    use crate::planning::plan::{Planned, plan};
+    use crate::leader::tasks::plan::{Planned, plan};
     use state::map::tasks::ExistingTask;
     let asked = |cluster: &mut Cluster, kind, node, disk, fills: &Fills| -> Planned {
         let Action::BeginTask(asked) = begin(cluster, kind, node, disk) else { unreachable!() };
@@ -650,8 +650,8 @@ fn old_tasks_are_forgotten() {
 /// node that works for no task, or for one without a limit, gets the default.
 #[test]
 fn limits_are_divided() {
+    use crate::leader::tasks::pace::move_limit;
     use crate::options::Throttle;
-    use crate::planning::pace::move_limit;
     let mut cluster = Cluster::with_racks(5);
     let default = Throttle { repair_bytes_per_s: 5, move_bytes_per_s: 1000, move_bytes_per_s_per_disk: 0 };
     let of = |cluster: &Cluster, default: &Throttle| {

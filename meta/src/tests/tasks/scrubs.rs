@@ -4,8 +4,8 @@ use env::Monotonic;
 
 use super::*;
 use crate::health::liveness::Liveness;
+use crate::leader::scrub::progress::{ScrubRecorder, orders};
 use crate::options::Detection;
-use crate::planning::scrub::{ScrubRecorder, orders};
 
 fn scrub(cluster: &mut Cluster, node: u32, disk: u32, deep: bool) -> Action {
     let Action::BeginTask(begin) = begin(cluster, TaskKind::Scrub, node, disk) else { unreachable!() };

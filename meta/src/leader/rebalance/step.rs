@@ -14,7 +14,7 @@ use proto::{DiskId, GroupId, TaskId, wire};
 use state::{MetaState, leftover_disks};
 use wire::{TaskKind, TaskState};
 
-use super::{Round, move_slot};
+use crate::leader::healer::{Round, move_slot};
 
 /// No move begins while at least this many slots of a rebalance are under way.
 const UNDER_WAY_MAX: u64 = 64;
@@ -30,7 +30,7 @@ const PLANS_MAX: u32 = 3;
 
 /// The rebalance of a leader.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Rebalancer {
+pub(crate) struct Rebalancer {
     task: u32,
     schedule: Schedule,
     /// The number of moves with which the schedule began.
@@ -46,7 +46,7 @@ pub(super) struct Rebalancer {
 
 impl Rebalancer {
     /// Begins the next moves of the running rebalance, or returns its end.
-    pub(super) fn next(&mut self, round: &mut Round<'_>) -> Result<Option<wire::EndTask>, StorageError> {
+    pub(crate) fn next(&mut self, round: &mut Round<'_>) -> Result<Option<wire::EndTask>, StorageError> {
         let Round { state, conditions, .. } = *round;
         let task = running(state);
         let id = task.map_or(0, |task| task.id);
@@ -121,7 +121,7 @@ fn move_of(state: &MetaState, task: &wire::Task, planned: &PlannedMove) -> Optio
     Some(wire::MoveSlot { task: task.id, ..move_slot(group, planned.step) })
 }
 
-pub(super) fn running(state: &MetaState) -> Option<&wire::Task> {
+pub(crate) fn running(state: &MetaState) -> Option<&wire::Task> {
     let mut running = state.tasks().active().filter(|task| task.state() == TaskState::Running);
     running.find(|task| task.kind() == TaskKind::Rebalance)
 }

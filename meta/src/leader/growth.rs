@@ -12,7 +12,7 @@ use proto::{Level, ProfileId, wire};
 use state::MetaState;
 use tracing::info;
 
-use super::rebalance;
+use crate::leader::rebalance::step;
 
 /// The growth of profiles under one leader.
 #[derive(Clone, Debug, Default)]
@@ -40,7 +40,7 @@ impl Grower {
             self.growing = None;
         }
         let (_, since) = *self.disks.get_or_insert((disks, now));
-        let is_rebalancing = rebalance::running(state).is_some();
+        let is_rebalancing = step::running(state).is_some();
         let is_settled = settled_after.is_some_and(|wait| is_rebalancing || now.since(since) >= wait);
         if state.level() < Level::GROWTH || !is_settled {
             return Vec::new();

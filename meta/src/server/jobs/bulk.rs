@@ -12,10 +12,10 @@ use state::MetaState;
 use state::features::{deletion, restore};
 use tracing::debug;
 
-use super::leading::{propose, round_pause};
-use super::preview::Preview;
-use super::service::{ServerState, Service};
-use crate::planning::purge_turns::PurgeTurns;
+use crate::leader::deletion::purge_turns::PurgeTurns;
+use crate::server::jobs::rounds::{propose, round_pause};
+use crate::server::preview::Preview;
+use crate::server::service::{ServerState, Service};
 
 /// The shortest pause between two turns.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -23,7 +23,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const BULK_VERSIONS: u64 = 1_000;
 
 /// Runs until the service stops.
-pub(super) async fn run<E: DaemonEnv>(service: Service<E>) {
+pub(in crate::server) async fn run<E: DaemonEnv>(service: Service<E>) {
     let mut purge_turns = PurgeTurns::default();
     while let Some(shared) = service.shared() {
         let clock = shared.env.clock().clone();

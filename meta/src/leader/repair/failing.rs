@@ -9,10 +9,10 @@ use tracing::warn;
 use wire::command::Action;
 use wire::{TaskKind, TaskState};
 
-use super::DiskConditions;
+use crate::leader::healer::DiskConditions;
 
 /// Commands for facts that the state already shows.
-pub(super) fn verdicts(state: &MetaState, now: Timestamp, conditions: &DiskConditions) -> Vec<Action> {
+pub(crate) fn verdicts(state: &MetaState, now: Timestamp, conditions: &DiskConditions) -> Vec<Action> {
     // For the other kinds of tasks, only the leader knows the remaining work.
     let is_of_map = |task: &&wire::Task| !matches!(task.kind(), TaskKind::Rebalance | TaskKind::Scrub);
     let over = state.tasks().active().filter(is_of_map);
@@ -56,7 +56,7 @@ fn failing(state: &MetaState, now: Timestamp, conditions: &DiskConditions) -> Op
 
 /// Disks that are marked as failed are out as soon as they are down, since the cluster does not wait for their return. Pausing their task
 /// only affects disks that are up: lost slots are reconstructed nevertheless.
-pub(super) fn with_given_up(state: &MetaState, conditions: &DiskConditions) -> DiskConditions {
+pub(crate) fn with_given_up(state: &MetaState, conditions: &DiskConditions) -> DiskConditions {
     let map = state.map();
     let in_use = |disk: &&Disk| map.groups_on(disk.id).next().is_some();
     let lost =

@@ -3,7 +3,7 @@
 //! The state has these disks: they are the disks of running tasks. Failed disks come first. Of the slots that are checked, those
 //! whose groups have the least tolerance come first. A slot is copied from its disk, which is read and written until the new slot
 //! is whole. A slot that is still rebuilding on the disk is completed there first. Disks that are not up give no slots now: they
-//! return, or they are out and [`replace`](super::replace) moves their slots. Only a few slots leave one disk at a time, so that
+//! return, or they are out and [`replace`](crate::leader::repair::step) moves their slots. Only a few slots leave one disk at a time, so that
 //! it can still serve clients. All disks are emptied at the same time.
 //!
 //! Each slot goes to the disk that the plan of the drain has chosen. If that disk has no room by then, the slot goes elsewhere.
@@ -17,8 +17,8 @@ use proto::{DiskId, GroupId, SlotIndex, wire};
 use state::MetaState;
 use wire::TaskState;
 
-use super::Round;
-use super::relieve::leaving;
+use crate::leader::healer::Round;
+use crate::leader::repair::relieve::leaving;
 
 /// Slots that one round checks on all disks together, and the least and the most slots that it checks on one disk.
 const SLOTS_MAX: usize = 2048;
@@ -30,7 +30,7 @@ const LEAVING_MAX: usize = 8;
 
 /// Moves slots off these disks. It remembers where the last search ended.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Drainer {
+pub(crate) struct Drainer {
     failed: Cursor,
     draining: Cursor,
     /// The disks for which `targets` were planned.
@@ -59,7 +59,7 @@ struct Candidate<'a> {
 
 impl Drainer {
     /// Plans moves from failed disks first, then from draining ones.
-    pub(super) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
+    pub(crate) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
         let state = round.state;
         let running = state.tasks().active().filter(|task| task.state() == TaskState::Running);
         let disks = running.flat_map(|task| task.disks.iter().copied().map(DiskId));

@@ -11,13 +11,13 @@ use proto::{DiskId, ErrorCode, Failure, wire};
 use state::features::expiry::{self, Search};
 use tracing::{debug, error, info, warn};
 
-use super::service::{LeaderState, ServerState, Service};
-use crate::heal::{DiskConditions, Healer};
 use crate::health::history::{Historian, slow_disks};
 use crate::health::liveness::OutDisks;
+use crate::leader::healer::{DiskConditions, Healer};
+use crate::leader::scrub::progress::ScrubRecorder;
 use crate::options::Options;
-use crate::planning::scrub::ScrubRecorder;
 use crate::server::attestations::SIGN_AFTER_MS;
+use crate::server::service::{LeaderState, ServerState, Service};
 
 /// Longest pause between two rounds.
 const ROUND_MAX: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ struct Memory {
 }
 
 /// Runs until the service stops. The memory ends with the leader's term: a new leader starts afresh.
-pub(super) async fn lead<E: DaemonEnv>(service: Service<E>) {
+pub(in crate::server) async fn lead<E: DaemonEnv>(service: Service<E>) {
     let (mut term, mut trusted) = (None, None);
     let mut memory = Memory::default();
     while let Some(shared) = service.shared() {
@@ -83,7 +83,7 @@ pub(super) async fn lead<E: DaemonEnv>(service: Service<E>) {
 }
 
 /// The pause between two rounds when there is nothing to do.
-pub(super) fn round_pause(options: &Options) -> Duration {
+pub(in crate::server) fn round_pause(options: &Options) -> Duration {
     ROUND_MAX.min(options.detection.suspect_after / 4)
 }
 
@@ -165,7 +165,10 @@ async fn round<E: DaemonEnv>(
 }
 
 /// Brings the health of nodes and disks in the map up to date.
-pub(super) async fn update_health<E: DaemonEnv>(shared: &ServerState<E>, term: u64) -> Result<(), Failure> {
+pub(in crate::server) async fn update_health<E: DaemonEnv>(
+    shared: &ServerState<E>,
+    term: u64,
+) -> Result<(), Failure> {
     let _alone = shared.updating_health.lock().await;
     let now = shared.note_listening(term);
     let health = shared.read_local(|state| {
@@ -228,7 +231,10 @@ impl Memory {
 
 /// Returns whether the action was carried out. An action that is refused when it is applied was decided on an older
 /// state, which is no error.
-pub(super) async fn propose<E: DaemonEnv>(shared: &ServerState<E>, action: Action) -> Result<bool, Failure> {
+pub(in crate::server) async fn propose<E: DaemonEnv>(
+    shared: &ServerState<E>,
+    action: Action,
+) -> Result<bool, Failure> {
     match shared.propose(action).await {
         Ok(_) => Ok(true),
         Err(failure) if matches!(failure.code, ErrorCode::NotLeader | ErrorCode::Unavailable) => Err(failure),

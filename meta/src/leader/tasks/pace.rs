@@ -9,10 +9,10 @@ use proto::{DiskId, NodeId, TaskId, wire};
 use state::MetaState;
 use tracing::warn;
 
-use crate::heal::DiskConditions;
 use crate::health::liveness::Liveness;
+use crate::leader::drain::obstacle::why_stuck;
+use crate::leader::healer::DiskConditions;
 use crate::options::Throttle;
-use crate::planning::obstacles::why_stuck;
 
 /// Period over which progress is measured …
 const WINDOW: Duration = Duration::from_mins(1);

@@ -19,7 +19,7 @@ use proto::{DiskId, GroupId, SlotIndex, Timestamp};
 use state::MetaState;
 use state::map::work::assign::{can_be_made, spare};
 
-use super::{DiskConditions, Round};
+use crate::leader::healer::{DiskConditions, Round};
 
 /// Slots that one round checks. Half of them are the most urgent ones, and half are the other slots in turn.
 const SLOTS_MAX: usize = 1024;
@@ -29,7 +29,7 @@ type Ranked = (usize, DiskId, GroupId);
 
 /// Moves slots off these disks. It remembers where the last search ended.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Replacer {
+pub(crate) struct Replacer {
     after: Option<Ranked>,
 }
 
@@ -45,7 +45,7 @@ struct Candidate<'a> {
 impl Replacer {
     /// Plans moves off the disks that are out. Slots whose groups have the least tolerance come first, then those that were lost
     /// first. The next search continues after these slots once none of them can move any more.
-    pub(super) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
+    pub(crate) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
         if round.left() == 0 {
             return Ok(());
         }

@@ -5,7 +5,7 @@ use proto::{DiskId, GroupId, TaskId, wire};
 use state::MetaState;
 use wire::{TaskKind, TaskState};
 
-use crate::heal::DiskConditions;
+use crate::leader::healer::DiskConditions;
 use crate::planning::capacity::layout;
 
 /// `None` while a slot of the task is being copied, or can move.

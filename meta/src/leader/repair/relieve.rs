@@ -16,7 +16,7 @@ use proto::{DiskId, GroupId};
 use state::MetaState;
 use tracing::info;
 
-use super::{DiskConditions, Round};
+use crate::leader::healer::{DiskConditions, Round};
 
 /// Slots that one round checks.
 const SLOTS_MAX: usize = 64;
@@ -25,13 +25,13 @@ const LEAVING_MAX: usize = 4;
 
 /// Moves slots off these disks. It remembers where the last search ended.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Reliever {
+pub(crate) struct Reliever {
     after: Option<(DiskId, GroupId)>,
 }
 
 impl Reliever {
     /// Plans moves of slots whose repair does not fit on their disk.
-    pub(super) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
+    pub(crate) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
         let mut relieved = Vec::new();
         for pair @ (disk, group) in self.to_check(round.conditions) {
             if round.left() == 0 {
@@ -56,7 +56,7 @@ impl Reliever {
 }
 
 /// The number of slots that are moving from the disk to other disks.
-pub(super) fn leaving(state: &MetaState, disk: DiskId) -> usize {
+pub(crate) fn leaving(state: &MetaState, disk: DiskId) -> usize {
     let groups = state.map().groups_on(disk);
     groups.filter(|group| group.slots.iter().any(|slot| slot.source() == Some(disk))).count()
 }

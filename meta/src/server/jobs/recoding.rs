@@ -16,10 +16,10 @@ use state::map::forwarding::key_of;
 use state::shortened;
 use tracing::debug;
 
-use super::leading::{propose, round_pause};
-use super::service::{ServerState, Service, failed};
-use crate::recoder::job::Job;
-use crate::recoder::{Recoder, Round};
+use crate::leader::recode::job::Job;
+use crate::leader::recode::{Recoder, Round};
+use crate::server::jobs::rounds::{propose, round_pause};
+use crate::server::service::{ServerState, Service, failed};
 
 /// The shortest pause between two rounds.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -37,7 +37,7 @@ struct Signed {
 }
 
 /// Runs until the service stops. The jobs end with the leader's term.
-pub(super) async fn run<E: DaemonEnv>(service: Service<E>) {
+pub(in crate::server) async fn run<E: DaemonEnv>(service: Service<E>) {
     let mut term = None;
     let mut recoder = Recoder::default();
     let mut running = FuturesUnordered::new();

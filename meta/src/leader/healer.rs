@@ -14,14 +14,6 @@
 //! the leader's knowledge of disks ([`DiskConditions`]), and continues where the previous round ended. A leader that has lost this
 //! position begins again, without harm.
 
-mod drain;
-mod grow;
-mod judge;
-mod maintenance;
-mod rebalance;
-mod relieve;
-mod replace;
-
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::time::Duration;
@@ -33,13 +25,14 @@ use state::map::work::assign::can_be_made;
 use state::{MetaState, leftover_disks};
 use wire::command::Action;
 
+use crate::leader::drain::step::Drainer;
+use crate::leader::growth::Grower;
+use crate::leader::maintenance::Deadlines;
+use crate::leader::rebalance::step::Rebalancer;
+use crate::leader::repair::failing;
+use crate::leader::repair::relieve::Reliever;
+use crate::leader::repair::step::Replacer;
 use crate::planning::capacity::layout;
-use drain::Drainer;
-use grow::Grower;
-use maintenance::Deadlines;
-use rebalance::Rebalancer;
-use relieve::Reliever;
-use replace::Replacer;
 
 /// Most moves of one round.
 const MOVES_MAX: usize = 16;
@@ -108,12 +101,12 @@ impl Healer {
         {
             actions.push(Action::Tick(wire::Tick {}));
         }
-        actions.extend(judge::verdicts(state, now, conditions));
+        actions.extend(failing::verdicts(state, now, conditions));
         actions.extend(
             self.deadlines.passed(state, now, conditions.at).into_iter().map(Action::ExpireMaintenance),
         );
         let growth = self.grower.next(state, conditions.at, conditions.settled_after);
-        let mut conditions = judge::with_given_up(state, conditions);
+        let mut conditions = failing::with_given_up(state, conditions);
         conditions.fills.closed.extend(&conditions.unheard);
         let conditions = &conditions;
         let budget = MoveBudget::of(state, &(&conditions.out | &conditions.expected));
@@ -189,32 +182,32 @@ impl MoveBudget {
 }
 
 /// The inputs of one round of planning, and the moves that it has planned so far: at most one for each group.
-struct Round<'a> {
-    state: &'a MetaState,
-    kv: &'a dyn KvRead,
-    conditions: &'a DiskConditions,
+pub(super) struct Round<'a> {
+    pub(super) state: &'a MetaState,
+    pub(super) kv: &'a dyn KvRead,
+    pub(super) conditions: &'a DiskConditions,
     layout: Option<Layout<'a>>,
-    moves: Vec<wire::MoveSlot>,
+    pub(super) moves: Vec<wire::MoveSlot>,
     /// The largest number of moves.
     limit: usize,
 }
 
 impl<'a> Round<'a> {
-    fn left(&self) -> usize {
+    pub(super) fn left(&self) -> usize {
         self.limit.saturating_sub(self.moves.len())
     }
 
-    fn has_move(&self, group: GroupId) -> bool {
+    pub(super) fn has_move(&self, group: GroupId) -> bool {
         self.moves.iter().any(|to| to.group == group.0)
     }
 
     /// The layout with the moves of this round. Most rounds have nothing to move, and need none.
-    fn layout(&mut self) -> &mut Layout<'a> {
+    pub(super) fn layout(&mut self) -> &mut Layout<'a> {
         self.layout.get_or_insert_with(|| layout(self.state, &self.conditions.fills))
     }
 
     /// Plans the move of a slot to another disk, if a legal one has room. Returns that disk.
-    fn relocate(
+    pub(super) fn relocate(
         &mut self,
         group: &Group,
         slot: SlotIndex,

@@ -1,0 +1,4 @@
+//! TODO
+
+pub(crate) mod obstacle;
+pub(crate) mod step;

@@ -1,0 +1,12 @@
+//! TODO
+
+pub mod deletion;
+pub mod drain;
+mod growth;
+pub mod healer;
+mod maintenance;
+pub mod rebalance;
+pub mod recode;
+pub mod repair;
+pub mod scrub;
+pub mod tasks;

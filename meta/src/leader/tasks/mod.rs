@@ -1,0 +1,4 @@
+//! TODO
+
+pub mod pace;
+pub mod plan;
