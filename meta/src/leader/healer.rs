@@ -16,13 +16,11 @@
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
-use std::time::Duration;
 
-use env::{KvRead, Monotonic, StorageError};
-use placement::{Cause, Fills, Group, Health, Layout, Legalize, Move, Slot, SlotState, legalize};
-use proto::{DiskId, GroupId, SlotIndex, Timestamp, wire};
-use state::map::work::assign::can_be_made;
-use state::{MetaState, leftover_disks};
+use env::{KvRead, StorageError};
+use placement::{Group, Health, Slot};
+use proto::{DiskId, GroupId, Timestamp, wire};
+use state::MetaState;
 use wire::command::Action;
 
 use crate::leader::drain::step::Drainer;
@@ -32,7 +30,8 @@ use crate::leader::rebalance::step::Rebalancer;
 use crate::leader::repair::failing;
 use crate::leader::repair::relieve::Reliever;
 use crate::leader::repair::step::Replacer;
-use crate::planning::capacity::layout;
+use crate::leader::round::{DiskConditions, Round};
+use crate::leader::tasks::end;
 
 /// Most moves of one round.
 const MOVES_MAX: usize = 16;
@@ -52,27 +51,6 @@ pub struct Healer {
     deadlines: Deadlines,
     reliever: Reliever,
     rebalancer: Rebalancer,
-}
-
-/// The leader's knowledge of disks that is not in the state. It comes from reports and from the leader's own clock.
-#[derive(Clone, Debug, Default)]
-pub struct DiskConditions {
-    /// The time of this knowledge.
-    pub at: Monotonic,
-    /// Disks that have been down for long. Their slots move to other disks.
-    pub out: BTreeSet<DiskId>,
-    /// Disks that have been down for long, and are expected back. Their slots move only if a further failure endangers the group.
-    pub expected: BTreeSet<DiskId>,
-    /// The space of the disks.
-    pub fills: Fills,
-    /// Disks that have not reported to this leader yet. They may be full, so they get no slots.
-    pub unheard: BTreeSet<DiskId>,
-    /// Disks without room for shards that they should reconstruct, with the groups of these shards.
-    pub without_room: BTreeSet<(DiskId, GroupId)>,
-    /// The cluster does not mark a disk as failed by itself while more than this percentage of the disks is down or failed.
-    pub share_max_percent: u8,
-    /// Profiles grow when the number of usable disks has not changed for this long; `None` for never.
-    pub settled_after: Option<Duration>,
 }
 
 impl Healer {
@@ -101,7 +79,7 @@ impl Healer {
         {
             actions.push(Action::Tick(wire::Tick {}));
         }
-        actions.extend(failing::verdicts(state, now, conditions));
+        actions.extend(end::verdicts(state, now, conditions));
         actions.extend(
             self.deadlines.passed(state, now, conditions.at).into_iter().map(Action::ExpireMaintenance),
         );
@@ -178,68 +156,5 @@ impl MoveBudget {
         }
         let left = |under_way: usize| UNDER_WAY_MAX.saturating_sub(under_way).min(MOVES_MAX);
         Self { repairs: left(repairs), copies: left(copies) }
-    }
-}
-
-/// The inputs of one round of planning, and the moves that it has planned so far: at most one for each group.
-pub(super) struct Round<'a> {
-    pub(super) state: &'a MetaState,
-    pub(super) kv: &'a dyn KvRead,
-    pub(super) conditions: &'a DiskConditions,
-    layout: Option<Layout<'a>>,
-    pub(super) moves: Vec<wire::MoveSlot>,
-    /// The largest number of moves.
-    limit: usize,
-}
-
-impl<'a> Round<'a> {
-    pub(super) fn left(&self) -> usize {
-        self.limit.saturating_sub(self.moves.len())
-    }
-
-    pub(super) fn has_move(&self, group: GroupId) -> bool {
-        self.moves.iter().any(|to| to.group == group.0)
-    }
-
-    /// The layout with the moves of this round. Most rounds have nothing to move, and need none.
-    pub(super) fn layout(&mut self) -> &mut Layout<'a> {
-        self.layout.get_or_insert_with(|| layout(self.state, &self.conditions.fills))
-    }
-
-    /// Plans the move of a slot to another disk, if a legal one has room. Returns that disk.
-    pub(super) fn relocate(
-        &mut self,
-        group: &Group,
-        slot: SlotIndex,
-        cause: Cause,
-    ) -> Result<Option<DiskId>, StorageError> {
-        // These disks drop their shards of the group only once the slot is whole, and the slot would wait for that.
-        let barred = Vec::from_iter(leftover_disks(self.kv, group.id)?);
-        let found = self.layout().relocate(group.id, slot, &barred, cause);
-        self.moves.extend(found.map(|to| move_slot(group, to)));
-        Ok(found.map(|to| to.to))
-    }
-
-    /// Plans the move that brings a group closer to its policy, if one can be made now.
-    fn legalize(&mut self, group: &Group) -> Result<(), StorageError> {
-        let map = self.state.map();
-        if group.slots.iter().all(|slot| slot.state == SlotState::Whole)
-            && let Legalize::Move(Move { slot, from, .. }) = legalize(map, group)
-            // Nothing can be copied from a disk that is down.
-            && (map.disk_health(from) != Health::Down || can_be_made(self.state, self.kv, group)?)
-        {
-            self.relocate(group, slot, Cause::Policy)?;
-        }
-        Ok(())
-    }
-}
-
-pub(crate) fn move_slot(group: &Group, to: Move) -> wire::MoveSlot {
-    wire::MoveSlot {
-        group: group.id.0,
-        slot: u32::from(to.slot.0),
-        epoch: group.epoch.0,
-        to_disk: to.to.0,
-        task: 0,
     }
 }

@@ -8,5 +8,7 @@ mod maintenance;
 pub mod rebalance;
 pub mod recode;
 pub mod repair;
+pub(crate) mod round;
 pub mod scrub;
+pub(crate) mod stalls;
 pub mod tasks;

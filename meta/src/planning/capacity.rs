@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use placement::{CannotLeave, ClusterMap, Domain, FailureDomain, Fills, Layout, Profile, check_hardware};
+use placement::{
+    CannotLeave, ClusterMap, DiskFill, Domain, FailureDomain, Fills, Layout, Profile, check_hardware,
+};
 use proto::{DiskId, wire};
 use state::MetaState;
 use state::features::profile_changes;
@@ -76,4 +78,8 @@ fn safer_domain(map: &ClusterMap, profile: &Profile) -> Option<FailureDomain> {
     std::iter::successors(Some(FailureDomain::Site), |kind| kind.inner())
         .take_while(|kind| *kind > profile.failure_domain())
         .find(|kind| check_hardware(map, &profile.clone().with_failure_domain(*kind)).is_ok())
+}
+
+pub(crate) fn to_numbers(fill: Option<DiskFill>) -> (u32, u32) {
+    fill.map_or((0, 0), |fill| (fill.disk.0, fill.permille))
 }

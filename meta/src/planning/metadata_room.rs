@@ -11,19 +11,12 @@ use proto::{ByteSize, ErrorCode, Failure, wire};
 use state::features::shares::{Share, Shares};
 
 use super::demand::Demand;
-use crate::raft::peers::volumes::space_of_stores;
+use crate::raft::peers::volumes::{reserve_bytes, space_of_stores};
 
-/// Two compactions of the state fit in here.
-const RESERVE_BYTES_MAX: u64 = 2 << 30;
 /// Deletes leave up to this much of the reserve to the commands of operators and nodes.
 const LAST_BYTES_MAX: u64 = 16 << 20;
 /// A member that has not answered for this long does not count.
 const SILENT_MS: u64 = 5_000;
-
-/// The free space that new rows never get.
-pub fn reserve_bytes(volume: Space) -> u64 {
-    RESERVE_BYTES_MAX.min(volume.capacity_bytes / 4)
-}
 
 /// The fullest volume that the cluster needs. One full volume stops no tenant, if a majority answers without its server, and has
 /// space beyond the reserve.

@@ -20,7 +20,7 @@ use state::{Error, MetaState};
 
 use super::changes::Sender;
 use super::service::{LeaderState, Rows, ServerState, failed};
-use crate::leader::scrub::progress;
+use crate::leader::scrub::step;
 use crate::leader::tasks::pace::move_limit;
 use crate::server::jobs::rounds::update_health;
 
@@ -175,7 +175,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 work: assign::has_work(state, node),
                 repair_bytes_per_s: throttle.repair_bytes_per_s,
                 move_bytes_per_s: move_limit(state, node, &throttle),
-                scrubs: progress::orders(state, node),
+                scrubs: step::orders(state, node),
                 level: state.level().number(),
                 may_register: false,
                 grants: state.grant_rules(),

@@ -6,7 +6,8 @@ use env::Monotonic;
 use proto::{DiskId, ErrorCode, Level, Timestamp, wire};
 use wire::command::Action;
 
-use crate::leader::healer::{DiskConditions, Healer};
+use crate::leader::healer::Healer;
+use crate::leader::round::DiskConditions;
 use crate::tests::{Cluster, register};
 
 const SETTLED_AFTER: Duration = Duration::from_mins(10);
@@ -106,7 +107,7 @@ fn a_rebalance_adds_the_groups_of_its_plan() {
     for group in cluster.state.map().groups().clone().values() {
         for (slot, place) in group.indexed_slots().filter(|(_, place)| place.disk.0 <= 2).take(1) {
             let step = placement::Move { slot, from: place.disk, to: DiskId(place.disk.0 + 6) };
-            cluster.done(Action::MoveSlot(crate::leader::healer::move_slot(group, step)));
+            cluster.done(Action::MoveSlot(crate::leader::round::move_slot(group, step)));
         }
     }
     let planned = cluster.state.with_growth(cluster.state.map()).groups().len();

@@ -8,7 +8,8 @@ use state::features::get;
 use wire::precondition::Condition;
 
 use super::*;
-use crate::leader::healer::{DiskConditions, Healer};
+use crate::leader::healer::Healer;
+use crate::leader::round::DiskConditions;
 
 pub(super) const RACKS: u32 = 4;
 

@@ -6,7 +6,8 @@ use state::map::work::assign::Cursors;
 use state::map::work::batching::Batching;
 
 use super::*;
-use crate::leader::healer::{DiskConditions, Healer};
+use crate::leader::healer::Healer;
+use crate::leader::round::DiskConditions;
 
 /// A node fills the missing slot of a commit. Only a report that fits the state counts.
 #[test]

@@ -2,7 +2,8 @@
 
 use super::repair::other_disk;
 use super::*;
-use crate::leader::healer::{DiskConditions, Healer};
+use crate::leader::healer::Healer;
+use crate::leader::round::DiskConditions;
 
 /// Carries out the healer's moves with these disks out, until there are none. Only the given nodes work. Returns the number of
 /// moves.

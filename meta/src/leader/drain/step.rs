@@ -17,8 +17,7 @@ use proto::{DiskId, GroupId, SlotIndex, wire};
 use state::MetaState;
 use wire::TaskState;
 
-use crate::leader::healer::Round;
-use crate::leader::repair::relieve::leaving;
+use crate::leader::round::{Round, leaving};
 
 /// Slots that one round checks on all disks together, and the least and the most slots that it checks on one disk.
 const SLOTS_MAX: usize = 2048;

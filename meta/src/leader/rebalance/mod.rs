@@ -1,3 +1,4 @@
 //! TODO
 
+pub(crate) mod plan;
 pub(crate) mod step;

@@ -14,7 +14,7 @@ use proto::{DiskId, GroupId, TaskId, wire};
 use state::{MetaState, leftover_disks};
 use wire::{TaskKind, TaskState};
 
-use crate::leader::healer::{Round, move_slot};
+use crate::leader::round::{Round, move_slot};
 
 /// No move begins while at least this many slots of a rebalance are under way.
 const UNDER_WAY_MAX: u64 = 64;

@@ -13,10 +13,9 @@ use std::cmp::Reverse;
 use env::StorageError;
 use placement::{Cause, Health};
 use proto::{DiskId, GroupId};
-use state::MetaState;
 use tracing::info;
 
-use crate::leader::healer::{DiskConditions, Round};
+use crate::leader::round::{DiskConditions, Round, leaving};
 
 /// Slots that one round checks.
 const SLOTS_MAX: usize = 64;
@@ -53,12 +52,6 @@ impl Reliever {
         let around = pairs().filter(|pair| self.after.is_some_and(|after| *pair <= after));
         behind.chain(around).take(SLOTS_MAX).collect()
     }
-}
-
-/// The number of slots that are moving from the disk to other disks.
-pub(crate) fn leaving(state: &MetaState, disk: DiskId) -> usize {
-    let groups = state.map().groups_on(disk);
-    groups.filter(|group| group.slots.iter().any(|slot| slot.source() == Some(disk))).count()
 }
 
 /// Plans the move of the disk's slot in the group, if that slot still lacks shards. A slot that is being copied to the disk cannot

@@ -19,7 +19,7 @@ use proto::{DiskId, GroupId, SlotIndex, Timestamp};
 use state::MetaState;
 use state::map::work::assign::{can_be_made, spare};
 
-use crate::leader::healer::{DiskConditions, Round};
+use crate::leader::round::{DiskConditions, Round};
 
 /// Slots that one round checks. Half of them are the most urgent ones, and half are the other slots in turn.
 const SLOTS_MAX: usize = 1024;

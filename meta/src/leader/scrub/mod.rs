@@ -1,3 +1,5 @@
 //! TODO
 
+pub(crate) mod plan;
 pub mod progress;
+pub(crate) mod step;

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use env::Monotonic;
 use placement::Health;
-use proto::{NodeId, wire};
+use proto::wire;
 use state::MetaState;
 use state::map::tasks::Scope;
+use wire::TaskState;
 use wire::command::Action;
-use wire::{TaskKind, TaskState};
 
 use crate::health::liveness::Liveness;
+use crate::leader::scrub::step::running;
 
 /// Time between two log entries with the progress.
 const NOTE_EVERY: Duration = Duration::from_secs(5);
@@ -21,30 +22,6 @@ const NOTE_EVERY: Duration = Duration::from_secs(5);
 /// Remembers when progress was last recorded.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ScrubRecorder(Option<Monotonic>);
-
-/// The disks of a node that running scrubs read now. Each disk has the same part of a limit, whether other disks still read or
-/// not. So a heartbeat only needs the node's own disks.
-pub fn orders(state: &MetaState, node: NodeId) -> Vec<wire::ScrubOrder> {
-    let mut orders = Vec::new();
-    for (task, scope) in running(state) {
-        let map = state.map();
-        let disks: Vec<&placement::Disk> =
-            map.disks_of(node).filter(|disk| scope.covers(disk) && map.slots_on(disk.id) > 0).collect();
-        let alone = scope.node.is_some() || scope.disk.is_some();
-        let together = if alone { disks.len() } else { map.disks().len() };
-        let together = u64::try_from(together).unwrap_or(u64::MAX).max(1);
-        let order = |disk: &placement::Disk| wire::ScrubOrder {
-            disk: disk.id.0,
-            task: task.id,
-            since_ms: task.created_ms,
-            deep: scope.deep,
-            alone,
-            bytes_per_s: task.limit_bytes_per_s.div_ceil(together),
-        };
-        orders.extend(disks.into_iter().map(order));
-    }
-    orders
-}
 
 impl ScrubRecorder {
     /// Notes the progress of scrubs from time to time. Ends a scrub when every disk with a slot reports that it has read
@@ -73,11 +50,6 @@ impl ScrubRecorder {
         }
         actions
     }
-}
-
-fn running(state: &MetaState) -> impl Iterator<Item = (&wire::Task, Scope)> {
-    let running = |task: &&wire::Task| task.state() == TaskState::Running && task.kind() == TaskKind::Scrub;
-    state.tasks().active().filter(running).filter_map(|task| Some((task, Scope::of(task)?)))
 }
 
 /// The disk's report of its reading for this task.

@@ -1,4 +1,6 @@
 //! TODO
 
+pub(crate) mod end;
+pub(crate) mod obstacle;
 pub mod pace;
 pub mod plan;

@@ -10,8 +10,8 @@ use state::MetaState;
 use tracing::warn;
 
 use crate::health::liveness::Liveness;
-use crate::leader::drain::obstacle::why_stuck;
-use crate::leader::healer::DiskConditions;
+use crate::leader::round::DiskConditions;
+use crate::leader::tasks::obstacle::why_stuck;
 use crate::options::Throttle;
 
 /// Period over which progress is measured …

@@ -13,7 +13,7 @@ use proto::{ErrorCode, Failure};
 
 use super::RaftNode;
 use crate::options::RaftTimings;
-use crate::planning::metadata_room::reserve_bytes;
+use crate::raft::peers::volumes::reserve_bytes;
 
 /// The log has at most these bytes, and at most a sixteenth of its volume.
 const LOG_BYTES_MAX: u64 = 2_000_000_000;

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use env::{Lock, Space};
 use proto::wire;
 
+/// Two compactions of the state fit in here.
+const RESERVE_BYTES_MAX: u64 = 2 << 30;
+
 /// The last report of each member, this server included. Clones share one set.
 #[derive(Clone, Debug, Default)]
 pub struct Volumes(Arc<Lock<BTreeMap<u64, Vec<wire::Volume>>>>);
@@ -31,4 +34,9 @@ impl Volumes {
 pub(crate) fn space_of_stores(report: &[wire::Volume]) -> Option<Space> {
     let &wire::Volume { capacity_bytes, available_bytes, .. } = report.first()?;
     (capacity_bytes > 0).then_some(Space { capacity_bytes, available_bytes })
+}
+
+/// The free space that new rows never get.
+pub fn reserve_bytes(volume: Space) -> u64 {
+    RESERVE_BYTES_MAX.min(volume.capacity_bytes / 4)
 }

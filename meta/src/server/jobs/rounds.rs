@@ -13,7 +13,8 @@ use tracing::{debug, error, info, warn};
 
 use crate::health::history::{Historian, slow_disks};
 use crate::health::liveness::OutDisks;
-use crate::leader::healer::{DiskConditions, Healer};
+use crate::leader::healer::Healer;
+use crate::leader::round::DiskConditions;
 use crate::leader::scrub::progress::ScrubRecorder;
 use crate::options::Options;
 use crate::server::attestations::SIGN_AFTER_MS;

@@ -11,7 +11,8 @@ use proto::{DiskId, TaskId};
 use wire::{TaskKind, TaskState};
 
 use super::*;
-use crate::leader::healer::{DiskConditions, Healer};
+use crate::leader::healer::Healer;
+use crate::leader::round::DiskConditions;
 
 fn begin(cluster: &mut Cluster, kind: TaskKind, node: u32, disk: u32) -> Action {
     let command_id = cluster.command_id();

@@ -6,7 +6,7 @@ use env::Monotonic;
 
 use super::*;
 use crate::health::liveness::Liveness;
-use crate::leader::drain::obstacle::why_stuck;
+use crate::leader::tasks::obstacle::why_stuck;
 use crate::leader::tasks::pace::Pace;
 use crate::leader::tasks::plan::plan;
 use crate::options::Detection;
@@ -142,7 +142,7 @@ fn a_drain_names_an_earlier_move_from_its_disk() {
     let group = cluster.state.map().groups_on(DiskId(9)).next().unwrap().clone();
     let slot = group.slot_on(DiskId(9)).unwrap().0;
     let step = placement::relocate(cluster.state.map(), &group, slot).unwrap();
-    cluster.done(Action::MoveSlot(crate::leader::healer::move_slot(&group, step)));
+    cluster.done(Action::MoveSlot(crate::leader::round::move_slot(&group, step)));
     let drain = begun(&mut cluster, TaskKind::DrainDisk, 0, 9);
     let full = DiskConditions { without_room: [(step.to, group.id)].into(), ..conditions() };
     let reason = why_stuck(&cluster.state, &drain, &full).unwrap();

@@ -4,7 +4,8 @@ use env::Monotonic;
 
 use super::*;
 use crate::health::liveness::Liveness;
-use crate::leader::scrub::progress::{ScrubRecorder, orders};
+use crate::leader::scrub::progress::ScrubRecorder;
+use crate::leader::scrub::step::orders;
 use crate::options::Detection;
 
 fn scrub(cluster: &mut Cluster, node: u32, disk: u32, deep: bool) -> Action {

@@ -1,0 +1,39 @@
+//! The plan of a drain: whether all slots of the disks find a place elsewhere.
+
+use std::collections::BTreeSet;
+
+use placement::Fills;
+use proto::{DiskId, Failure, wire};
+use state::MetaState;
+use state::map::tasks::describe;
+
+use crate::planning::capacity::{layout, leaving_disks, to_numbers};
+
+/// Plans to empty disks. The slots that other tasks still have to move need places, too, and get them first.
+pub(crate) fn plan_leave(
+    state: &MetaState,
+    disks: &BTreeSet<DiskId>,
+    fills: &Fills,
+) -> (wire::TaskPlan, Option<Failure>) {
+    let mut after = layout(state, fills);
+    after.close(disks.iter().copied());
+    after.drain(&(&leaving_disks(state) - disks));
+    let drain = after.drain(disks);
+    let plan = wire::TaskPlan { slots: drain.slots, bytes: drain.bytes, ..Default::default() };
+    let Some(mut failure) = drain.obstacle.map(Failure::from) else {
+        let (fullest_disk, fullest_permille) = to_numbers(after.fullest());
+        return (wire::TaskPlan { fullest_disk, fullest_permille, ..plan }, None);
+    };
+    let mut others =
+        state.tasks().active().filter(|task| task.disks.iter().any(|disk| !disks.contains(&DiskId(*disk))));
+    if let Some(first) = others.next()
+        && layout(state, fills).drain(disks).obstacle.is_none()
+    {
+        let more = Some(others.count())
+            .filter(|more| *more > 0)
+            .map(|more| format!(" and {more} more"))
+            .unwrap_or_default();
+        failure.message += &format!("; the room would be enough without {}{more}", describe(first));
+    }
+    (wire::TaskPlan { shortage: failure.message.clone(), ..plan }, Some(failure))
+}

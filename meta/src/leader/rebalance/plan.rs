@@ -1,0 +1,60 @@
+//! The plan of a rebalance: the moves that it would make, and the balance before and after them.
+
+use std::collections::BTreeSet;
+
+use placement::labels::UNCONFIRMED;
+use placement::{ClusterMap, Fills, Layout};
+use proto::{DiskId, Failure, NodeId, wire};
+use state::MetaState;
+
+use crate::planning::capacity::{layout, layout_of, of_profiles, to_numbers};
+
+/// A node with slots counts for the rack that its label names. If that is wrong, a rebalance would crowd the node's real rack.
+pub(crate) fn doubtful_label(state: &MetaState) -> Option<Failure> {
+    let map = state.map();
+    let mut waiting = map.disks().values().filter(|disk| disk.duty_reason == UNCONFIRMED);
+    let node = waiting.find(|disk| map.groups_on(disk.id).next().is_some())?.node;
+    let sentence = format!(
+        "node {node} has data, and {UNCONFIRMED}: correct them, or type `clusterctl node confirm {node}`"
+    );
+    Some(Failure::new(proto::ErrorCode::NoLegalPlace, sentence))
+}
+
+pub(crate) fn plan_rebalance(state: &MetaState, fills: &Fills) -> wire::TaskPlan {
+    let map = state.with_growth(state.map());
+    let mut after = layout_of(state, &map, fills);
+    let plan = after.rebalance();
+    let (fullest_disk, fullest_permille) = to_numbers(plan.after.fullest);
+    let node_of = |disk: DiskId| map.disks().get(&disk).map(|disk| disk.node);
+    let receivers: BTreeSet<NodeId> =
+        plan.moves.iter().filter_map(|planned| node_of(planned.step.to)).collect();
+    wire::TaskPlan {
+        slots: u64::try_from(plan.moves.len()).unwrap_or(u64::MAX),
+        bytes: plan.bytes,
+        fullest_disk,
+        fullest_permille,
+        shortage: String::new(),
+        before: Some(to_message(state, state.map(), &layout(state, fills))),
+        after: Some(to_message(state, &map, &after)),
+        stuck: plan.stuck.map(|stuck| stuck.to_string()).unwrap_or_default(),
+        limit_bytes_per_s: 0,
+        receivers: u32::try_from(receivers.len()).unwrap_or(u32::MAX),
+    }
+}
+
+fn to_message(state: &MetaState, map: &ClusterMap, layout: &Layout<'_>) -> wire::Imbalance {
+    let imbalance = layout.imbalance();
+    let spread = layout.spread();
+    let (fullest_disk, fullest_permille) = to_numbers(imbalance.fullest);
+    let (emptiest_disk, emptiest_permille) = to_numbers(imbalance.emptiest);
+    wire::Imbalance {
+        mean_permille: imbalance.mean_permille,
+        fullest_disk,
+        fullest_permille,
+        emptiest_disk,
+        emptiest_permille,
+        groups_crowded: spread.crowded,
+        groups_without_spare: spread.without_spare,
+        profiles: of_profiles(state, map, layout),
+    }
+}
