@@ -36,7 +36,7 @@ pub struct DiskConditions {
 }
 
 /// The inputs of one round of planning, and the moves that it has planned so far: at most one for each group.
-pub(super) struct Round<'a> {
+pub(crate) struct Round<'a> {
     pub(super) state: &'a MetaState,
     pub(super) kv: &'a dyn KvRead,
     pub(super) conditions: &'a DiskConditions,

@@ -35,6 +35,6 @@ pub(super) fn absence(state: &MetaState, disk: DiskId) -> Option<String> {
 }
 
 fn of_pause(state: &MetaState, slot: &Slot) -> Option<String> {
-    let id = state.tasks().get(slot.task?).filter(|task| task.state() == TaskState::Paused)?.id;
+    let id = state.tasks().get(slot.task?).filter(|task| task.state == TaskState::Paused)?.id;
     Some(format!("task {id} is paused; type `clusterctl task resume {id}`"))
 }

@@ -8,6 +8,7 @@ use placement::{
 use proto::{DiskId, wire};
 use state::MetaState;
 use state::features::profile_changes;
+use state::map::tasks::Task;
 
 /// The present layout. This visits each slot.
 pub fn layout<'a>(state: &'a MetaState, fills: &'a Fills) -> Layout<'a> {
@@ -21,7 +22,7 @@ pub(crate) fn layout_of<'a>(state: &MetaState, map: &'a ClusterMap, fills: &'a F
 
 /// The disks that tasks are emptying.
 pub fn leaving_disks(state: &MetaState) -> BTreeSet<DiskId> {
-    state.tasks().active().flat_map(|task| &task.disks).copied().map(DiskId).collect()
+    state.tasks().active().flat_map(Task::disks).copied().collect()
 }
 
 /// Plans the moves that bring groups back to their policy. Returns the shortage of each profile whose moves find no room.

@@ -8,7 +8,7 @@ use proto::wire::{self, TaskKind};
 use proto::{DiskId, ErrorCode, Failure};
 use state::MetaState;
 use state::features::deletion;
-use state::map::tasks::ExistingTask;
+use state::map::tasks::begin::ExistingTask;
 
 use super::changes::Sender;
 use super::service::{ServerState, failed};
@@ -61,7 +61,7 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         if begin.dry_run {
             let running = match planned.found {
-                ExistingTask::Runs(task) => self.read_local(|state| state.tasks().get(task).cloned()),
+                ExistingTask::Runs(task) => self.read_local(|state| state.task_rows().get(task).cloned()),
                 ExistingTask::TakesOver(_) | ExistingTask::New(_) => None,
             };
             return Ok(wire::BeginTaskReply { task: running, plan: planned.plan });
@@ -95,7 +95,7 @@ impl<E: DaemonEnv> ServerState<E> {
         self.read_local(|state| {
             state.require_bootstrapped()?;
             Ok(wire::ListTasksReply {
-                tasks: state.tasks().all().cloned().collect(),
+                tasks: state.task_rows().all().cloned().collect(),
                 cluster_time_ms,
                 paces: self.leader_state(term).pace.all(),
             })

@@ -305,7 +305,7 @@ impl Run {
     fn check(&mut self) {
         self.cluster.verify();
         self.node_maps.follow(&self.cluster.state);
-        for task in self.cluster.state.tasks().all() {
+        for task in self.cluster.state.task_rows().all() {
             let now = (task.slots_done, task.bytes_done);
             let before = self.progress.insert(task.id, now).unwrap_or_default();
             assert!(before.0 <= now.0 && before.1 <= now.1, "progress fell from {before:?}: {task:?}");
@@ -336,7 +336,7 @@ impl Run {
     /// Faults have stopped. Everything must recover without help, except for tasks that an operator has paused.
     pub(super) fn settle(&mut self) {
         (1..=RACKS).for_each(|node| self.cluster.set_node(node, Health::Up));
-        let tasks: Vec<u32> = self.cluster.state.tasks().active().map(|task| task.id).collect();
+        let tasks: Vec<u32> = self.cluster.state.task_rows().active().map(|task| task.id).collect();
         tasks.into_iter().for_each(|id| self.step(Step::Set { id, state: wire::TaskState::Running }));
         self.heal_and_work(30);
         self.check();

@@ -71,7 +71,7 @@ async fn interrupt(cluster: &Arc<Cluster>) -> Checked {
     drop(admin.set_task(resume).await);
     let is_explained = async || {
         let is_stuck = admin.tasks().await?.paces.iter().any(|it| it.id == task.id && !it.stuck.is_empty());
-        let task = metadata(cluster)?.machine.tasks().get(TaskId(task.id)).cloned().unwrap_or_default();
+        let task = metadata(cluster)?.machine.task_rows().get(TaskId(task.id)).cloned().unwrap_or_default();
         ensure!(
             is_stuck || !task.is_active(),
             "disk {target} is full, and a drain neither ends nor says why: {task:?}"

@@ -1,7 +1,7 @@
 //! The plan that an operator sees before a task begins is consistent, in any state of the cluster and at any fullness of its disks.
 
 use meta::leader::tasks::plan::plan;
-use meta::state::map::tasks::ExistingTask;
+use meta::state::map::tasks::begin::ExistingTask;
 use placement::Disk;
 use placement::{DiskSpace, Fills};
 use proto::wire;

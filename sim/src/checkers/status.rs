@@ -169,9 +169,10 @@ async fn lists(cluster: &Arc<Cluster>) -> Result<(), String> {
     if of_tenants != totals || of_buckets != totals {
         return Err(format!("{totals:?} objects and bytes: tenants {of_tenants:?}, buckets {of_buckets:?}"));
     }
-    let is_known =
-        |task: &wire::Task| machine.tasks().get(TaskId(task.id)).is_some_and(|known| known.kind == task.kind);
-    if tasks.len() != machine.tasks().all().count() || !tasks.iter().all(is_known) {
+    let is_known = |task: &wire::Task| {
+        machine.task_rows().get(TaskId(task.id)).is_some_and(|known| known.kind == task.kind)
+    };
+    if tasks.len() != machine.task_rows().all().count() || !tasks.iter().all(is_known) {
         return Err(format!("tasks are listed as {tasks:?}"));
     }
     for group in map.groups().values() {

@@ -45,7 +45,7 @@ impl Tasks {
         }
         self.applied = latest.rows.applied;
         let machine = &latest.machine;
-        for task in machine.tasks().all() {
+        for task in machine.task_rows().all() {
             if task.ended_ms > 0 && self.seen.get(&task.id).is_none_or(|seen| seen.last.ended_ms == 0) {
                 ending(task).into_iter().for_each(|probe| cluster.world.probe(probe));
             }
@@ -140,7 +140,7 @@ fn is_true(machine: &MetaState, task: &Task) -> Result<(), String> {
     };
     // A disk may have returned to service since, and be drained again.
     let is_left_by_another =
-        |disk: &&u32| machine.tasks().of_disk(DiskId(**disk)).is_some_and(|other| other.id != task.id);
+        |disk: &&u32| machine.tasks().of_disk(DiskId(**disk)).is_some_and(|other| other.id.0 != task.id);
     let mut disks = task.disks.iter().filter(|_| task.state() == TaskState::Done);
     match disks.find(|disk| has_slots(disk) && !is_left_by_another(disk)) {
         Some(disk) => Err(format!("it is done, and disk {disk} has slots")),
@@ -151,7 +151,7 @@ fn is_true(machine: &MetaState, task: &Task) -> Result<(), String> {
 /// Describes why tasks have not ended, or why disks that are out of service still have shards.
 pub(super) fn amiss(latest: &Metadata, disks: &Disks) -> Result<(), String> {
     let machine = &latest.machine;
-    if let Some(task) = machine.tasks().active().next() {
+    if let Some(task) = machine.task_rows().active().next() {
         let of = |disk: &u32| {
             let disk = DiskId(*disk);
             let on: Vec<_> = machine.map().groups_on(disk).collect();
@@ -185,7 +185,7 @@ pub(super) async fn ended(cluster: &Cluster, id: u32, limit: Duration) -> Result
     let deadline = cluster.world.now() + limit;
     loop {
         let known =
-            oracle::latest(cluster).and_then(|latest| latest.machine.tasks().get(TaskId(id)).cloned());
+            oracle::latest(cluster).and_then(|latest| latest.machine.task_rows().get(TaskId(id)).cloned());
         match known {
             Some(task) if !matches!(task.state(), TaskState::Running | TaskState::Paused) => return Ok(task),
             Some(task) if cluster.world.now() > deadline => {

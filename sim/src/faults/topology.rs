@@ -30,7 +30,7 @@ pub(super) fn can_heal(cluster: &Cluster, latest: &Metadata) -> bool {
         task.kind() == wire::TaskKind::DrainNode && task.state() != wire::TaskState::Cancelled
     };
     let drained =
-        BTreeSet::from_iter(latest.machine.tasks().all().filter(drains).map(|task| NodeId(task.node)));
+        BTreeSet::from_iter(latest.machine.task_rows().all().filter(drains).map(|task| NodeId(task.node)));
     let mut usable = Vec::new();
     let mut lit = Vec::new();
     for disk in victims::disks(cluster) {

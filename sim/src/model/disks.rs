@@ -19,7 +19,7 @@ impl Step<'_> {
                 _ if disk.duty == Retired => false,
                 Action::Undrain(it) => it.disk == id || it.node == disk.node.0 && disk.duty == Draining,
                 Action::SetTask(set) if set.state() == TaskState::Cancelled => {
-                    let task = self.before.tasks().get(TaskId(set.id)).filter(|task| task.is_active());
+                    let task = self.before.task_rows().get(TaskId(set.id)).filter(|task| task.is_active());
                     task.is_some_and(|it| {
                         it.disks.contains(&id) && (disk.duty != Failed || it.kind() != TaskKind::DrainNode)
                     })

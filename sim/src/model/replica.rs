@@ -256,8 +256,9 @@ impl Replica {
             self.past = Past::default();
         }
         if let Action::ContinueRestore(next) = action
-            && before.tasks().get(TaskId(next.task)).is_some_and(wire::Task::is_active)
-            && let Some(task) = self.machine.tasks().get(TaskId(next.task)).filter(|task| !task.is_active())
+            && before.task_rows().get(TaskId(next.task)).is_some_and(wire::Task::is_active)
+            && let Some(task) =
+                self.machine.task_rows().get(TaskId(next.task)).filter(|task| !task.is_active())
             && self.state.tenants.contains_key(&task.tenant)
             && !self.state.tasks.values().any(|other| other.tenant == task.tenant)
         {

@@ -240,8 +240,8 @@ impl Step<'_> {
     fn end_task(&mut self, id: TaskId) -> Ruled {
         self.notes.is_free = true;
         let is_done = |task: &&wire::Task| task.state() == wire::TaskState::Done;
-        let was_done = self.before.tasks().get(id).filter(is_done).is_some();
-        let Some(task) = self.after.tasks().get(id).filter(is_done).filter(|_| !was_done) else {
+        let was_done = self.before.task_rows().get(id).filter(is_done).is_some();
+        let Some(task) = self.after.task_rows().get(id).filter(is_done).filter(|_| !was_done) else {
             return Ok(());
         };
         ensure!(

@@ -117,7 +117,7 @@ fn buckets(latest: &Metadata) -> Vec<(String, wire::BucketRow)> {
 }
 
 fn recodings(latest: &Metadata) -> Vec<wire::Task> {
-    latest.machine.tasks().active().filter(|task| task.recoding.is_some()).cloned().collect()
+    latest.machine.task_rows().active().filter(|task| task.recoding.is_some()).cloned().collect()
 }
 
 async fn cancel(admin: &Admin<SimEnv>, tasks: &[wire::Task]) -> Checked {
@@ -154,7 +154,7 @@ pub(super) async fn end(cluster: &Cluster) {
         let latest = oracle::metadata(cluster)?;
         for task in latest
             .machine
-            .tasks()
+            .task_rows()
             .all()
             .filter(|task| ids.contains(&task.id) && task.state() == TaskState::Done)
         {

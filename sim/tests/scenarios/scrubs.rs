@@ -15,7 +15,7 @@ async fn begin(cluster: &Cluster) {
 }
 
 fn is_running(cluster: &Cluster) -> bool {
-    metadata(cluster).machine.tasks().active().any(|task| task.state() == TaskState::Running)
+    metadata(cluster).machine.task_rows().active().any(|task| task.state() == TaskState::Running)
 }
 
 /// A shard that the disk is too busy to read does not count as verified.

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use placement::Fills;
 use proto::{DiskId, Failure, wire};
 use state::MetaState;
-use state::map::tasks::describe;
 
 use crate::planning::capacity::{layout, leaving_disks, to_numbers};
 
@@ -25,7 +24,7 @@ pub(crate) fn plan_leave(
         return (wire::TaskPlan { fullest_disk, fullest_permille, ..plan }, None);
     };
     let mut others =
-        state.tasks().active().filter(|task| task.disks.iter().any(|disk| !disks.contains(&DiskId(*disk))));
+        state.tasks().active().filter(|task| task.disks().iter().any(|disk| !disks.contains(disk)));
     if let Some(first) = others.next()
         && layout(state, fills).drain(disks).obstacle.is_none()
     {
@@ -33,7 +32,7 @@ pub(crate) fn plan_leave(
             .filter(|more| *more > 0)
             .map(|more| format!(" and {more} more"))
             .unwrap_or_default();
-        failure.message += &format!("; the room would be enough without {}{more}", describe(first));
+        failure.message += &format!("; the room would be enough without {}{more}", first);
     }
     (wire::TaskPlan { shortage: failure.message.clone(), ..plan }, Some(failure))
 }

@@ -13,9 +13,9 @@ use std::ops::RangeInclusive;
 
 use env::StorageError;
 use placement::{Cause, Group, Health, Slot, SlotState, tolerance};
-use proto::{DiskId, GroupId, SlotIndex, wire};
+use proto::{DiskId, GroupId, SlotIndex};
 use state::MetaState;
-use wire::TaskState;
+use state::map::tasks::Task;
 
 use crate::leader::round::{Round, leaving};
 
@@ -60,8 +60,7 @@ impl Drainer {
     /// Plans moves from failed disks first, then from draining ones.
     pub(crate) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
         let state = round.state;
-        let running = state.tasks().active().filter(|task| task.state() == TaskState::Running);
-        let disks = running.flat_map(|task| task.disks.iter().copied().map(DiskId));
+        let disks = state.tasks().running().flat_map(Task::disks).copied();
         let map = state.map();
         let up = disks.filter(|disk| map.disk_health(*disk) == Health::Up);
         let (failed, draining): (BTreeSet<DiskId>, BTreeSet<DiskId>) =

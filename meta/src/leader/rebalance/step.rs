@@ -11,8 +11,9 @@ use std::time::Duration;
 use env::{Monotonic, StorageError};
 use placement::{Group, Health, MoveLimits, PerDisk, PlannedMove, Schedule, Stuck};
 use proto::{DiskId, GroupId, TaskId, wire};
+use state::map::tasks::{Job, Task};
 use state::{MetaState, leftover_disks};
-use wire::{TaskKind, TaskState};
+use wire::TaskState;
 
 use crate::leader::round::{Round, move_slot};
 
@@ -49,7 +50,7 @@ impl Rebalancer {
     pub(crate) fn next(&mut self, round: &mut Round<'_>) -> Result<Option<wire::EndTask>, StorageError> {
         let Round { state, conditions, .. } = *round;
         let task = running(state);
-        let id = task.map_or(0, |task| task.id);
+        let id = task.map_or(0, |task| task.id.0);
         if id != self.task {
             *self = Self { task: id, ..Self::default() };
         }
@@ -116,14 +117,13 @@ impl Rebalancer {
     }
 }
 
-fn move_of(state: &MetaState, task: &wire::Task, planned: &PlannedMove) -> Option<wire::MoveSlot> {
+fn move_of(state: &MetaState, task: &Task, planned: &PlannedMove) -> Option<wire::MoveSlot> {
     let group = state.map().groups().get(&planned.group)?;
-    Some(wire::MoveSlot { task: task.id, ..move_slot(group, planned.step) })
+    Some(wire::MoveSlot { task: task.id.0, ..move_slot(group, planned.step) })
 }
 
-pub(crate) fn running(state: &MetaState) -> Option<&wire::Task> {
-    let mut running = state.tasks().active().filter(|task| task.state() == TaskState::Running);
-    running.find(|task| task.kind() == TaskKind::Rebalance)
+pub(crate) fn running(state: &MetaState) -> Option<&Task> {
+    state.tasks().running().find(|task| matches!(task.job, Job::Rebalance { .. }))
 }
 
 /// The moves that can begin now, and a disk that keeps others from it because it is not up.

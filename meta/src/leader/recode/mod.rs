@@ -89,9 +89,9 @@ impl Recoder {
         let state = round.state;
         let mut decisions = Decisions { commands: self.releases.next(round)?, ..Decisions::default() };
         let tasks = Vec::from_iter(
-            recode::conversions(state).filter(|(task, _)| task.state() == wire::TaskState::Running),
+            recode::conversions(state).filter(|(task, _)| task.state == wire::TaskState::Running),
         );
-        self.tasks.retain(|id, _| tasks.iter().any(|(task, _)| task.id == *id));
+        self.tasks.retain(|id, _| tasks.iter().any(|(task, _)| task.id.0 == *id));
         for (task, conversion) in tasks {
             let switches = recode::buckets_to_switch(state, conversion)
                 .filter(|(tenant, bucket)| profile_changes::may_switch(state, tenant, bucket, conversion.to));
@@ -99,15 +99,15 @@ impl Recoder {
                 Action::SetBucketProfile(wire::SetBucketProfile {
                     tenant: tenant.to_owned(),
                     bucket: bucket.to_owned(),
-                    profile: task.recode().map(|order| order.to.clone()).unwrap_or_default(),
+                    profile: state.profile_name(conversion.to),
                     command_id: CommandId::new(round.wall, round.rng.u128()).to_wire(),
                 })
             }));
-            let passes = self.tasks.entry(task.id).or_default();
+            let passes = self.tasks.entry(task.id.0).or_default();
             passes.set_limit(task.limit_bytes_per_s, round.now);
             let mut wait = None;
             while let Some(batch) = passes.next_batch(round, conversion, &mut decisions.has_more)? {
-                match Job::place(round, task.id, &batch, &self.running) {
+                match Job::place(round, task.id.0, &batch, &self.running) {
                     Ok(job) => {
                         passes.charge(job.bytes(), round.now);
                         self.running.push(job.clone());
@@ -120,13 +120,13 @@ impl Recoder {
                     }
                 }
             }
-            if self.running.iter().any(|job| job.call.task == task.id) {
+            if self.running.iter().any(|job| job.call.task == task.id.0) {
                 continue;
             }
             passes.finish(round, conversion);
             if let Some(reason) = passes.result().filter(|_| recode::may_end_recode(state, task)) {
                 let state = wire::TaskState::Done.into();
-                decisions.commands.push(Action::EndTask(wire::EndTask { id: task.id, state, reason }));
+                decisions.commands.push(Action::EndTask(wire::EndTask { id: task.id.0, state, reason }));
             }
             let of_release = self.releases.obstacle(task);
             let reason = match wait {
@@ -140,7 +140,7 @@ impl Recoder {
                 }
                 None => passes.problem(),
             };
-            decisions.waits.extend(reason.map(|reason| (task.id, reason)));
+            decisions.waits.extend(reason.map(|reason| (task.id.0, reason)));
         }
         Ok(decisions)
     }

@@ -11,6 +11,7 @@ use state::db::tables as t;
 use state::db::tx::decode;
 use state::features::recode;
 use state::map::swaps::all_releases;
+use state::map::tasks::{Job, Task};
 
 use super::Round;
 
@@ -54,9 +55,9 @@ impl Releases {
     }
 
     /// Why the old extents of a task stay, or else those before them in the queue.
-    pub(super) fn obstacle(&self, task: &wire::Task) -> Option<String> {
-        let keeps = task.recoding.as_ref().is_some_and(|recoding| recoding.kept_bytes > 0);
-        self.obstacles.get(&task.id).or(self.obstacles.values().next()).filter(|_| keeps).cloned()
+    pub(super) fn obstacle(&self, task: &Task) -> Option<String> {
+        let keeps = matches!(&task.job, Job::Recoding(recoding) if recoding.kept_bytes > 0);
+        self.obstacles.get(&task.id.0).or(self.obstacles.values().next()).filter(|_| keeps).cloned()
     }
 }
 

@@ -2,4 +2,4 @@
 
 pub(crate) mod plan;
 pub mod progress;
-pub(crate) mod step;
+pub mod step;

@@ -9,7 +9,7 @@ use env::Monotonic;
 use placement::Health;
 use proto::wire;
 use state::MetaState;
-use state::map::tasks::Scope;
+use state::map::tasks::{Scope, Scrub, Task};
 use wire::TaskState;
 use wire::command::Action;
 
@@ -31,21 +31,21 @@ impl ScrubRecorder {
         if self.0.is_some_and(|last| now.since(last) < NOTE_EVERY) {
             return actions;
         }
-        for (task, scope) in running(state) {
+        for (task, Scrub { scope, slots, .. }) in running(state) {
             self.0 = Some(now);
             let is_done = state.disks_to_read(scope).all(|disk| is_read(state, liveness, task, disk));
             let mut note = note(state, liveness, task, scope);
             if is_done {
                 // Slots that were read and have moved away since count as read and as part of the total.
-                note.slots_done = note.slots_total.max(task.slots_total);
-                note.bytes_done = note.bytes_total.max(task.bytes_total);
+                note.slots_done = note.slots_total.max(slots.total);
+                note.bytes_done = note.bytes_total.max(slots.bytes_total);
             }
-            if is_done || note.slots_done > task.slots_done || note.bytes_done > task.bytes_done {
+            if is_done || note.slots_done > slots.done || note.bytes_done > slots.bytes_done {
                 actions.push(Action::NoteScrub(note));
             }
             if is_done {
                 let state = TaskState::Done.into();
-                actions.push(Action::EndTask(wire::EndTask { id: task.id, state, reason: String::new() }));
+                actions.push(Action::EndTask(wire::EndTask { id: task.id.0, state, reason: String::new() }));
             }
         }
         actions
@@ -56,15 +56,15 @@ impl ScrubRecorder {
 fn report<'a>(
     state: &MetaState,
     liveness: &'a Liveness,
-    task: &wire::Task,
+    task: &Task,
     disk: &placement::Disk,
 ) -> Option<&'a wire::ScrubReport> {
     let report = liveness.report(state.map(), disk.id)?.scrub.as_ref()?;
-    (report.task == task.id).then_some(report)
+    (report.task == task.id.0).then_some(report)
 }
 
 /// Whether the disk has read everything. A node that does not know its slots yet cannot report that.
-fn is_read(state: &MetaState, liveness: &Liveness, task: &wire::Task, disk: &placement::Disk) -> bool {
+fn is_read(state: &MetaState, liveness: &Liveness, task: &Task, disk: &placement::Disk) -> bool {
     let slots = state.map().slots_on(disk.id);
     state.map().disk_health(disk.id) != Health::Down
         && report(state, liveness, task, disk).is_some_and(|report| {
@@ -72,8 +72,8 @@ fn is_read(state: &MetaState, liveness: &Liveness, task: &wire::Task, disk: &pla
         })
 }
 
-fn note(state: &MetaState, liveness: &Liveness, task: &wire::Task, scope: Scope) -> wire::NoteScrub {
-    let mut note = wire::NoteScrub { id: task.id, ..Default::default() };
+fn note(state: &MetaState, liveness: &Liveness, task: &Task, scope: Scope) -> wire::NoteScrub {
+    let mut note = wire::NoteScrub { id: task.id.0, ..Default::default() };
     for disk in state.disks_to_read(scope) {
         let Some(report) = report(state, liveness, task, disk) else {
             note.slots_total = note.slots_total.saturating_add(state.map().slots_on(disk.id));

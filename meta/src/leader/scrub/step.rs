@@ -2,14 +2,13 @@
 
 use proto::{NodeId, wire};
 use state::MetaState;
-use state::map::tasks::Scope;
-use wire::{TaskKind, TaskState};
+use state::map::tasks::{Job, Scrub, Task};
 
 /// The disks of a node that running scrubs read now. Each disk has the same part of a limit, whether other disks still read or
 /// not. So a heartbeat only needs the node's own disks.
 pub fn orders(state: &MetaState, node: NodeId) -> Vec<wire::ScrubOrder> {
     let mut orders = Vec::new();
-    for (task, scope) in running(state) {
+    for (task, Scrub { scope, .. }) in running(state) {
         let map = state.map();
         let disks: Vec<&placement::Disk> =
             map.disks_of(node).filter(|disk| scope.covers(disk) && map.slots_on(disk.id) > 0).collect();
@@ -18,7 +17,7 @@ pub fn orders(state: &MetaState, node: NodeId) -> Vec<wire::ScrubOrder> {
         let together = u64::try_from(together).unwrap_or(u64::MAX).max(1);
         let order = |disk: &placement::Disk| wire::ScrubOrder {
             disk: disk.id.0,
-            task: task.id,
+            task: task.id.0,
             since_ms: task.created_ms,
             deep: scope.deep,
             alone,
@@ -29,7 +28,10 @@ pub fn orders(state: &MetaState, node: NodeId) -> Vec<wire::ScrubOrder> {
     orders
 }
 
-pub(super) fn running(state: &MetaState) -> impl Iterator<Item = (&wire::Task, Scope)> {
-    let running = |task: &&wire::Task| task.state() == TaskState::Running && task.kind() == TaskKind::Scrub;
-    state.tasks().active().filter(running).filter_map(|task| Some((task, Scope::of(task)?)))
+/// The scrubs that run.
+pub(super) fn running(state: &MetaState) -> impl Iterator<Item = (&Task, Scrub)> {
+    state.tasks().running().filter_map(|task| match task.job {
+        Job::Scrub(scrub) => Some((task, scrub)),
+        _ => None,
+    })
 }

@@ -3,8 +3,9 @@
 use placement::{AdminState, Disk};
 use proto::{Timestamp, wire};
 use state::MetaState;
+use state::map::tasks::{Job, Task};
+use wire::TaskState;
 use wire::command::Action;
-use wire::{TaskKind, TaskState};
 
 use crate::leader::repair::failing::failing;
 use crate::leader::round::DiskConditions;
@@ -12,12 +13,12 @@ use crate::leader::round::DiskConditions;
 /// Commands for facts that the state already shows.
 pub(crate) fn verdicts(state: &MetaState, now: Timestamp, conditions: &DiskConditions) -> Vec<Action> {
     // For the other kinds of tasks, only the leader knows the remaining work.
-    let is_of_map = |task: &&wire::Task| !matches!(task.kind(), TaskKind::Rebalance | TaskKind::Scrub);
+    let is_of_map = |task: &&Task| !matches!(task.job, Job::Rebalance { .. } | Job::Scrub(_));
     let over = state.tasks().active().filter(is_of_map);
     let over = over.filter(|task| state.is_finished(task));
-    let end = |task: &wire::Task| {
+    let end = |task: &Task| {
         let state = TaskState::Done.into();
-        Action::EndTask(wire::EndTask { id: task.id, state, reason: String::new() })
+        Action::EndTask(wire::EndTask { id: task.id.0, state, reason: String::new() })
     };
     let mut verdicts: Vec<Action> = over.map(end).collect();
     let retired = state.map().disks().values().filter(|disk| disk.duty == AdminState::Retired);

@@ -7,6 +7,7 @@ use env::Monotonic;
 use placement::Health;
 use proto::{DiskId, NodeId, TaskId, wire};
 use state::MetaState;
+use state::map::tasks::{Progress, Task};
 use tracing::warn;
 
 use crate::health::liveness::Liveness;
@@ -38,8 +39,8 @@ struct History {
     /// Bytes per second that disks reconstruct or copy for the task's slots, as they report. `None` when no slot is under way, or
     /// no disk has reported.
     made_bytes_per_s: Option<u64>,
-    /// The number of finished slots at the last measurement, if that found an obstacle.
-    slots_done_at_obstacle: Option<u64>,
+    /// The finished work at the last measurement, if that found an obstacle.
+    done_at_obstacle: Option<u64>,
     stuck: Option<String>,
 }
 
@@ -47,7 +48,8 @@ struct History {
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at: Monotonic,
-    slots: u64,
+    /// In the unit of its job.
+    done: u64,
     bytes: u64,
 }
 
@@ -66,20 +68,21 @@ impl Pace {
             serving.filter_map(|disk| reports.report(map, *disk)).map(|report| report.made_bytes_per_s);
         self.made_bytes_per_s_max = self.made_bytes_per_s_max.max(made.fold(0, u64::saturating_add));
         let tasks = state.tasks();
-        self.seen.retain(|task, _| tasks.get(TaskId(*task)).is_some_and(wire::Task::is_active));
+        self.seen.retain(|task, _| tasks.get(TaskId(*task)).is_some_and(Task::is_active));
         for task in tasks.active() {
-            let seen = self.seen.entry(task.id).or_default();
-            if !seen.sample(Sample { at: now, slots: task.slots_done, bytes: task.bytes_done }) {
+            let seen = self.seen.entry(task.id.0).or_default();
+            let Progress { done, bytes_done, .. } = task.progress();
+            if !seen.sample(Sample { at: now, done, bytes: bytes_done }) {
                 continue;
             }
-            seen.made_bytes_per_s = made_bytes_per_s(state, reports, TaskId(task.id));
+            seen.made_bytes_per_s = made_bytes_per_s(state, reports, task.id);
             // An obstacle counts only if it outlasts a round of the healer, which may just be about to move the next slots.
             let obstacle = why_stuck(state, task, conditions);
-            let has_lasted = seen.slots_done_at_obstacle == Some(task.slots_done);
-            seen.slots_done_at_obstacle = obstacle.is_some().then_some(task.slots_done);
+            let has_lasted = seen.done_at_obstacle == Some(done);
+            seen.done_at_obstacle = obstacle.is_some().then_some(done);
             let stuck = obstacle.filter(|_| has_lasted);
             if let Some(reason) = stuck.as_ref().filter(|_| seen.stuck.is_none()) {
-                warn!(task = task.id, reason, "a task stands still");
+                warn!(task = task.id.0, reason, "a task stands still");
             }
             seen.stuck = stuck;
         }
@@ -122,7 +125,7 @@ impl History {
     /// disks report is a better measure.
     fn bytes_per_s(&self) -> Option<u64> {
         let (first, last) = (self.samples.front()?, self.samples.back()?);
-        let are_few = last.slots.saturating_sub(first.slots) < SLOTS_MIN;
+        let are_few = last.done.saturating_sub(first.done) < SLOTS_MIN;
         if let Some(made) = self.made_bytes_per_s.filter(|_| are_few) {
             return Some(made);
         }
@@ -150,8 +153,7 @@ pub fn move_limit(state: &MetaState, node: NodeId, default: &Throttle) -> u64 {
     let (map, work) = (state.map(), state.work());
     let mut sum = None;
     for task in state.tasks().active() {
-        let nodes =
-            || work.moving_to(TaskId(task.id)).filter_map(|(disk, _)| Some(map.disks().get(&disk)?.node));
+        let nodes = || work.moving_to(task.id).filter_map(|(disk, _)| Some(map.disks().get(&disk)?.node));
         let part = match (nodes().filter(|to| *to == node).count(), task.limit_bytes_per_s) {
             (0, _) => continue,
             (disks, 0) => default.moves_to(disks),
@@ -179,7 +181,7 @@ mod tests {
     fn paces() {
         let mut seen = History::default();
         let mut sample = |second, bytes| {
-            seen.sample(Sample { at: at(second), slots: bytes, bytes });
+            seen.sample(Sample { at: at(second), done: bytes, bytes });
             (seen.bytes_per_s(), seen.samples.len())
         };
         assert_eq!(sample(0, 0), (None, 1));
@@ -198,7 +200,7 @@ mod tests {
         let mut seen = History { made_bytes_per_s: Some(500), ..History::default() };
         for (second, slots, rate) in [(0, 0, 500), (10, 0, 500), (20, 1, 500), (30, SLOTS_MIN, 1 << 30)] {
             let bytes = slots * (30 << 30) / SLOTS_MIN;
-            seen.sample(Sample { at: at(second), slots, bytes });
+            seen.sample(Sample { at: at(second), done: slots, bytes });
             assert_eq!(seen.bytes_per_s(), Some(rate), "after {second} s");
         }
     }

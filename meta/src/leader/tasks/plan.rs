@@ -1,9 +1,9 @@
 //! Plans of tasks before they begin.
 
 use placement::Fills;
-use proto::{DiskId, Failure, wire};
-use state::map::tasks::ExistingTask;
-use state::map::tasks::begin::{Leave, TaskGoal};
+use proto::{Failure, wire};
+use state::map::tasks::begin::{ExistingTask, TaskGoal};
+use state::map::tasks::{Leave, Task};
 use state::{Error, MetaState};
 
 use crate::leader::drain::plan::plan_leave;
@@ -33,8 +33,7 @@ pub fn plan(state: &MetaState, begin: &wire::BeginTask, fills: &Fills) -> Result
         (TaskGoal::Rebalance, _) => (Some(plan_rebalance(state, fills)), doubtful_label(state)),
         (TaskGoal::Scrub(scope), _) => (Some(plan_scrub(state, scope, fills)), None),
         (_, ExistingTask::TakesOver(task)) => {
-            let disks = state.tasks().get(*task).map(|task| task.disks.clone()).unwrap_or_default();
-            let disks = disks.into_iter().map(DiskId).collect();
+            let disks = state.tasks().get(*task).into_iter().flat_map(Task::disks).copied().collect();
             (Some(plan_leave(state, &disks, fills).0), None)
         }
         (_, ExistingTask::New(disks)) => {

@@ -151,7 +151,7 @@ async fn carry_out_purge<E: DaemonEnv>(
 /// About how many versions the action will clear or purge.
 fn versions_removed_by<E: DaemonEnv>(shared: &ServerState<E>, action: &Action) -> u64 {
     let cleared =
-        |state: &MetaState| state.tasks().all().map(|task| task.slots_done).fold(0, u64::saturating_add);
+        |state: &MetaState| state.tasks().all().map(|task| task.progress().done).fold(0, u64::saturating_add);
     shared.try_out(action).map_or(0, |Preview { before, after, .. }| {
         let purged = before.totals().deleted_versions.saturating_sub(after.totals().deleted_versions);
         cleared(&after).saturating_sub(cleared(&before)).max(purged)

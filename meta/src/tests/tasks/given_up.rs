@@ -60,7 +60,7 @@ fn a_failed_disk_outlives_the_drain() {
             (TaskKind::FailDisk, &[10][..], TaskState::Running)
         );
         assert!(own.reason.contains(&reason), "{own:?}");
-        assert_eq!(cluster.state.tasks().all().count(), 2);
+        assert_eq!(cluster.state.task_rows().all().count(), 2);
         cluster.verify();
         heal(&mut cluster, &conditions(), &ALL);
         assert_eq!((groups_on(&cluster, 10), task(&cluster, 2).state()), (0, TaskState::Done));

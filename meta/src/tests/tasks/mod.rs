@@ -42,7 +42,7 @@ fn undrain(cluster: &mut Cluster, node: u32, disk: u32) -> Action {
 }
 
 fn task(cluster: &Cluster, id: u32) -> wire::Task {
-    cluster.state.tasks().get(TaskId(id)).unwrap().clone()
+    cluster.state.task_rows().get(TaskId(id)).unwrap().clone()
 }
 
 fn duty(cluster: &Cluster, disk: u32) -> placement::AdminState {
@@ -564,7 +564,7 @@ fn a_rebalance_ends() {
 #[test]
 fn plans() {
     use crate::leader::tasks::plan::{Planned, plan};
-    use state::map::tasks::ExistingTask;
+    use state::map::tasks::begin::ExistingTask;
     let asked = |cluster: &mut Cluster, kind, node, disk, fills: &Fills| -> Planned {
         let Action::BeginTask(asked) = begin(cluster, kind, node, disk) else { unreachable!() };
         plan(&cluster.state, &asked, fills).unwrap()
@@ -642,7 +642,7 @@ fn old_tasks_are_forgotten() {
         let cancel = set(&mut cluster, id, TaskState::Cancelled);
         cluster.done(cancel);
     }
-    let ids: Vec<u32> = cluster.state.tasks().all().map(|task| task.id).collect();
+    let ids: Vec<u32> = cluster.state.task_rows().all().map(|task| task.id).collect();
     assert_eq!((ids.len(), ids[0], ids[1], ids[100]), (101, 1, 21, 120));
     cluster.verify();
 }

@@ -122,7 +122,8 @@ fn a_drain_names_the_move_that_it_waits_for() {
         one_round(&mut cluster);
         [1, 2, 3, 4, 6].into_iter().for_each(|node| _ = cluster.work(node));
     }
-    let stuck = |cluster: &Cluster, conditions| why_stuck(&cluster.state, &drain, conditions);
+    let as_begun = cluster.state.tasks().get(TaskId(drain.id)).unwrap().clone();
+    let stuck = |cluster: &Cluster, conditions| why_stuck(&cluster.state, &as_begun, conditions);
     let normal = conditions();
     let kept = cluster.state.work().drops(DiskId(9)).next().unwrap().0;
     let group = &cluster.state.map().groups()[&kept];
@@ -145,7 +146,7 @@ fn a_drain_names_an_earlier_move_from_its_disk() {
     cluster.done(Action::MoveSlot(crate::leader::round::move_slot(&group, step)));
     let drain = begun(&mut cluster, TaskKind::DrainDisk, 0, 9);
     let full = DiskConditions { without_room: [(step.to, group.id)].into(), ..conditions() };
-    let reason = why_stuck(&cluster.state, &drain, &full).unwrap();
+    let reason = why_stuck(&cluster.state, &as_begun, &full).unwrap();
     assert!(reason.contains(&format!("disk {} has filled up", step.to)), "{reason}");
 }
 

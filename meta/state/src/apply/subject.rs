@@ -78,7 +78,7 @@ fn place<'a>(state: &'a MetaState, action: &'a Action) -> Option<(&'a str, &'a s
         }
         Action::Clear(wire::Clear { task, .. })
         | Action::ContinueRestore(wire::ContinueRestore { task, .. }) => {
-            state.tasks().get(TaskId(*task)).map(|task| (task.tenant.as_str(), task.bucket.as_str()))
+            state.tasks().get(TaskId(*task))?.place()
         }
         Action::Purge(wire::Purge { tenants, .. }) if tenants.len() == 1 => Some((&tenants[0], "")),
         Action::Expire(expire) => state.names_of(BucketId(expire.bucket)),

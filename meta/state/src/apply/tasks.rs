@@ -22,9 +22,10 @@ impl MetaState {
 
     /// Ends a task that has no work left. The leader has found that, and each server checks it again.
     pub(super) fn end_task(&mut self, tx: &mut Tx<'_>, end: wire::EndTask) -> Result<Outcome> {
-        let task = self.tasks().get(TaskId(end.id)).filter(|task| task.is_active());
-        let Some(task) = task.cloned() else { return Ok(Outcome::Done(true)) };
+        let Some(task) = self.tasks().get_active(TaskId(end.id)).cloned() else {
+            return Ok(Outcome::Done(true));
+        };
         let is_finished = self.is_finished(&task) || recode::may_end_recode(self, &task);
-        self.close_task(tx, task, &end, is_finished)
+        self.close_task(tx, &task, &end, is_finished)
     }
 }

@@ -126,6 +126,9 @@ impl Check<'_> {
         self.expect(|| "upkeep".into(), state.upkeep(), loaded.upkeep());
         self.expect(|| "revocations".into(), state.revoked(), loaded.revoked());
         self.expect(|| "tasks".into(), state.tasks(), loaded.tasks());
+        for (task, row) in loaded.tasks().all().zip(loaded.task_rows().all()) {
+            self.expect(|| format!("the row of {task}"), row, &task.to_row());
+        }
         self.expect(|| "bytes by group".into(), state.all_group_bytes(), loaded.all_group_bytes());
         self.expect(|| "replaced bytes".into(), state.replaced_bytes(), loaded.replaced_bytes());
         let maps = [state, loaded].map(|state| wire::Map::from(state.map()));

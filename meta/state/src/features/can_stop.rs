@@ -8,13 +8,12 @@ use std::collections::BTreeSet;
 
 use env::{KvRead, StorageError};
 use placement::{Group, Legalize, StopCheck, legalize};
-use proto::wire::{self, TaskState};
 use proto::{DiskId, GroupId, NodeId, ProfileId};
 
 use crate::db::error::Result;
 use crate::features::open_put::stays_open;
 use crate::features::status::missing_of;
-use crate::map::tasks;
+use crate::map::tasks::{Job, Task};
 use crate::sites::SiteLayer;
 
 /// Disks that a message names. Of further disks it gives only the number.
@@ -64,11 +63,11 @@ pub fn obstacles(
 
 /// While slots move, their places in a moment are not known.
 fn about_to_move(state: &SiteLayer) -> Option<String> {
-    let moves = |task: &&wire::Task| task.state() == TaskState::Running && task.kind().moves_slots();
-    if let Some(task) = state.tasks().active().find(moves) {
-        let (what, id) = (tasks::describe(task), task.id);
+    let moves = |task: &&Task| matches!(task.job, Job::Drain(_) | Job::Rebalance { .. });
+    if let Some(task) = state.tasks().running().find(moves) {
+        let id = task.id;
         return Some(format!(
-            "{what} moves slots: wait until it has ended, or type `clusterctl task pause {id}`"
+            "{task} moves slots: wait until it has ended, or type `clusterctl task pause {id}`"
         ));
     }
     let map = state.map();

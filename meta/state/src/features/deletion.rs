@@ -7,17 +7,16 @@ use bytes::Bytes;
 use env::Table;
 use proto::limits::DELETE_KEYS_MAX;
 use proto::{BucketId, TaskId, TenantId, wire};
+use wire::TaskKind;
 use wire::outcome::Outcome;
-use wire::{TaskKind, TaskState};
 
 use crate::db::error::Result;
 use crate::db::pages::CHUNK_MAX;
-use crate::db::parse::next_id;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
 use crate::globals::bounds::{EXTENTS_PER_COMMAND, work_of};
 use crate::guards::GuardLayer;
-use crate::map::tasks::Ending;
+use crate::map::tasks::{Deletion, Ending, Job, Progress, Task};
 
 /// The numbers of rows that a command has deleted.
 #[derive(Default)]
@@ -29,9 +28,9 @@ struct Deleted {
 
 /// Commands that continue the running deletions of buckets.
 pub fn deletions(state: &GuardLayer) -> Vec<wire::Clear> {
-    let is_running = |task: &&wire::Task| task.state() == TaskState::Running && task.kind().is_deletion();
-    let ready = state.tasks().active().filter(is_running).filter(|task| !waits_for_locks(state, task.id));
-    ready.map(|task| wire::Clear { task: task.id }).collect()
+    let deletions = state.tasks().running().filter(|task| matches!(task.job, Job::Deletion(_)));
+    let ready = deletions.filter(|task| !waits_for_locks(state, task.id.0));
+    ready.map(|task| wire::Clear { task: task.id.0 }).collect()
 }
 
 /// Retentions that had ended when a deletion began apply again if cluster time goes back.
@@ -63,27 +62,24 @@ pub(crate) fn begin_deletion(
     begin: &wire::BeginTask,
 ) -> Result<Outcome> {
     let (buckets, versions, bytes) = plan_deletion(state, begin)?;
-    let (id, next) = next_id(state.totals.next_task, "tasks")?;
+    let id = state.take_task_id()?;
     for bucket in buckets {
-        state.take_name_of_bucket(tx, bucket, id)?;
+        state.take_name_of_bucket(tx, bucket, id.0)?;
     }
-    if begin.kind() == TaskKind::DeleteTenant {
+    let is_of_tenant = begin.kind() == TaskKind::DeleteTenant;
+    if is_of_tenant {
         state.forget_tenant(tx, &begin.tenant)?;
     }
-    let task = wire::Task {
-        id,
-        kind: begin.kind,
-        state: TaskState::Running.into(),
-        created_ms: tx.now.as_millis(),
-        slots_total: versions,
-        bytes_total: bytes,
+    let deletion = Deletion {
         tenant: begin.tenant.clone(),
         bucket: begin.bucket.clone(),
-        ..Default::default()
+        is_of_tenant,
+        versions: Progress::of(versions, bytes),
     };
-    state.totals.next_task = next;
-    state.put_task(tx, task.clone());
-    Ok(Outcome::Task(task))
+    let task = Task::new(id, tx.now, Job::Deletion(deletion));
+    let row = task.to_row();
+    state.put_task(tx, task);
+    Ok(Outcome::Task(row))
 }
 
 /// Deletes some rows of a task's buckets. The task ends when no row is left.
@@ -92,12 +88,14 @@ pub(crate) fn continue_deletion(
     tx: &mut Tx<'_>,
     clear: wire::Clear,
 ) -> Result<Outcome> {
-    let task = state.tasks().get(TaskId(clear.task)).filter(|task| task.is_active()).cloned();
-    let Some(mut task) = task.filter(|task| task.kind().is_deletion() && !waits_for_locks(state, task.id))
-    else {
+    let Some(mut task) = state.tasks().get_active(TaskId(clear.task)).cloned() else {
         return Ok(Outcome::Done(true));
     };
-    let is_meant = |row: &&wire::BucketRow| row.clearing.as_ref().is_some_and(|it| it.task == task.id);
+    let Job::Deletion(Deletion { versions, .. }) = &mut task.job else { return Ok(Outcome::Done(true)) };
+    if waits_for_locks(state, clear.task) {
+        return Ok(Outcome::Done(true));
+    }
+    let is_meant = |row: &&wire::BucketRow| row.clearing.as_ref().is_some_and(|it| it.task == clear.task);
     let Some(row) = state.bucket_rows().values().find(is_meant) else {
         state.finish_task(tx, task.id, &Ending::done());
         return Ok(Outcome::Done(true));
@@ -112,8 +110,8 @@ pub(crate) fn continue_deletion(
         return Ok(Outcome::Done(true));
     }
     state.change_bucket(tx, bucket, |row| row.clearing = Some(clearing))?;
-    task.slots_done = task.slots_done.saturating_add(deleted.versions);
-    task.bytes_done = task.bytes_done.saturating_add(deleted.bytes);
+    versions.done = versions.done.saturating_add(deleted.versions);
+    versions.bytes_done = versions.bytes_done.saturating_add(deleted.bytes);
     state.put_task(tx, task);
     Ok(Outcome::Done(true))
 }

@@ -9,7 +9,6 @@ use crate::db::error::{Result, invalid, refuse};
 use crate::db::tx::Tx;
 use crate::features::recode::{self, Source};
 use crate::map::profiles::no_place;
-use crate::map::tasks::describe;
 use crate::sites::SiteLayer;
 use crate::tenants::buckets::WriteProfiles;
 
@@ -69,7 +68,7 @@ pub(crate) fn set_bucket_profile(
     if let Some((task, _)) =
         recode::conversions(state).find(|(_, conversion)| conversion.empties(bucket, profile))
     {
-        let sentence = format!("{} would undo this change: wait for its end, or cancel it", describe(task));
+        let sentence = format!("{} would undo this change: wait for its end, or cancel it", task);
         return Err(refuse(ErrorCode::WrongBucketState, sentence));
     }
     if let Some(former) = former.filter(|former| *former != profile) {
@@ -112,7 +111,7 @@ fn user_of(state: &SiteLayer, id: ProfileId) -> Option<String> {
     if let Some((task, _)) =
         recode::conversions(state).find(|(_, it)| it.to == id || it.source == Source::Profile(id))
     {
-        return Some(format!("{} has not ended", describe(task)));
+        return Some(format!("{} has not ended", task));
     }
     if state.profile_of_copies() == Some(id) {
         return Some("this vault stores its copies with it".to_owned());

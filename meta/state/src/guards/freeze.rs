@@ -68,7 +68,7 @@ impl GuardLayer {
         if self.level() >= proto::Level::HISTORIES
             && let Some(task) = tenants.iter().find_map(|tenant| self.restore_of(tenant))
         {
-            return Err(task.refusal_of_thaw().into());
+            return Err(task.to_row().refusal_of_thaw().into());
         }
         let now_ms = tx.now.as_millis();
         for tenant in tenants {

@@ -181,7 +181,9 @@ impl GuardLayer {
     fn effect<'a>(&'a self, action: &'a Action) -> Option<(&'a str, Effect<'a>)> {
         match action {
             Action::Expire(expire) => Some((self.names_of(BucketId(expire.bucket))?.0, Effect::Removes)),
-            Action::Clear(clear) => Some((&self.tasks().get(TaskId(clear.task))?.tenant, Effect::Continues)),
+            Action::Clear(clear) => {
+                Some((self.tasks().get(TaskId(clear.task))?.tenant()?, Effect::Continues))
+            }
             Action::DeleteAccessKey(wire::DeleteAccessKey { id, .. })
             | Action::SetAccessKey(wire::SetAccessKey { id, .. }) => {
                 Some((&self.access_key_rows().get(id)?.tenant, Effect::Administers))

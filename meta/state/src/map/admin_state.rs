@@ -9,7 +9,7 @@ use crate::db::error::{Result, broken, invalid};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
 use crate::map::MapLayer;
-use crate::map::tasks::{Ending, describe};
+use crate::map::tasks::Ending;
 
 /// Why a retired disk is down.
 pub(crate) const RETIRED: &str = "it is retired: take it out of the node's configuration, or format it again, which \
@@ -23,13 +23,13 @@ impl MapLayer {
     pub(crate) fn set_duty(
         &mut self,
         tx: &mut Tx<'_>,
-        disks: &[u32],
+        disks: &[DiskId],
         duty: AdminState,
         reason: &str,
     ) -> Result<()> {
         let mut changed = false;
         for disk in disks {
-            let disk = self.map.disks().get(&DiskId(*disk)).filter(|disk| disk.duty != AdminState::Retired);
+            let disk = self.map.disks().get(disk).filter(|disk| disk.duty != AdminState::Retired);
             let Some(mut disk) = disk.cloned() else { continue };
             let awaits_label =
                 self.level() >= proto::Level::TOPOLOGY && disk.duty_reason == placement::labels::UNCONFIRMED;
@@ -59,7 +59,8 @@ impl MapLayer {
                 let node = self.known_node(node)?;
                 let of_node = |disk: &&Disk| {
                     let task = self.tasks.of_disk(disk.id);
-                    disk.duty == AdminState::Draining || task.is_some_and(|task| task.node == node.0)
+                    disk.duty == AdminState::Draining
+                        || task.is_some_and(|task| task.drained_node() == Some(node))
                 };
                 self.map.disks_of(node).filter(of_node).cloned().collect()
             }
@@ -72,14 +73,13 @@ impl MapLayer {
                 return Err(invalid(format!("disk {} is retired, and is so for good", disk.id)));
             }
             let Some(task) = self.tasks.of_disk(disk.id) else { continue };
-            if undrain.node == 0 && task.disks.len() > 1 {
-                let sentence =
-                    format!("{} empties disk {}: undrain the node, not the disk", describe(task), disk.id);
+            if undrain.node == 0 && task.disks().len() > 1 {
+                let sentence = format!("{} empties disk {}: undrain the node, not the disk", task, disk.id);
                 return Err(invalid(sentence));
             }
             cancelled.push(task.id);
         }
-        let mut ids: Vec<u32> = disks.iter().map(|disk| disk.id.0).collect();
+        let mut ids: Vec<DiskId> = disks.iter().map(|disk| disk.id).collect();
         if undrain.node != 0 {
             ids = self.keep_given_up(tx, &ids)?;
         }
@@ -95,12 +95,12 @@ impl MapLayer {
     pub(crate) fn forget_node(&mut self, tx: &mut Tx<'_>, forget: wire::ForgetNode) -> Result<Outcome> {
         let id = self.known_node(forget.node)?;
         let disks = self.map.disks_of(id).filter(|disk| disk.duty != AdminState::Retired);
-        let disks: Vec<u32> = disks.map(|disk| disk.id.0).collect();
+        let disks: Vec<DiskId> = disks.map(|disk| disk.id).collect();
         if disks.is_empty() {
             return Ok(Outcome::Done(true));
         }
         for disk in &disks {
-            let groups = self.map.groups_on(DiskId(*disk)).count();
+            let groups = self.map.groups_on(*disk).count();
             if groups > 0 {
                 let sentence = format!(
                     "disk {disk} of node {id} still has slots of {groups} groups: empty the node first with \
@@ -108,7 +108,7 @@ impl MapLayer {
                 );
                 return Err(invalid(sentence));
             }
-            if let Some(group) = self.missed_elsewhere(DiskId(*disk)) {
+            if let Some(group) = self.missed_elsewhere(*disk) {
                 let sentence = format!(
                     "disk {disk} of node {id} may be the last to have an extent of group {group}: wait until that extent is \
                      repaired. If `clusterctl health` reports SET_ASIDE instead, bring the node back or delete the object"
@@ -121,8 +121,8 @@ impl MapLayer {
                 "node {id} is not down: stop its daemon first, then wait until it is"
             )));
         }
-        let mut tasks: Vec<u32> =
-            disks.iter().filter_map(|disk| self.tasks.of_disk(DiskId(*disk))).map(|task| task.id).collect();
+        let mut tasks: Vec<_> =
+            disks.iter().filter_map(|disk| self.tasks.of_disk(*disk)).map(|task| task.id).collect();
         tasks.dedup();
         for task in tasks {
             self.finish_task(tx, task, &Ending::done());

@@ -78,10 +78,7 @@ impl MapLayer {
         layer.load_map(kv)?;
         layer.load_work(kv)?;
         *layer.disk_histories = disk_history::load(kv)?;
-        for_each_row(kv, t::TASKS, t::whole_table(), |_, value| {
-            layer.tasks.remember(decode(t::TASKS, value)?);
-            Ok(())
-        })?;
+        *layer.tasks = Tasks::load(kv)?;
         layer.group_bytes = group_bytes::load(kv, layer.totals.group_bytes_kept)?;
         layer.replaced_bytes = swaps::load_replaced_bytes(kv)?;
         Ok(layer)

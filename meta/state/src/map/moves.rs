@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use env::{KvRead, StorageError};
 use placement::{Group, Health, Slot, SlotState, apply_move, to_placement};
-use proto::{Detail, DiskId, Epoch, ErrorCode, Failure, GroupId, SlotIndex, wire};
+use proto::{Detail, DiskId, Epoch, ErrorCode, Failure, GroupId, SlotIndex, TaskId, wire};
 use wire::outcome::Outcome;
 
 use crate::db::error::{Result, invalid};
@@ -35,7 +35,7 @@ impl MapLayer {
         let mut after = apply_move(&self.map, &before, slot, target)?;
         let place = usize::from(slot.0);
         if let (Some(was), Some(is)) = (before.slots.get(place), after.slots.get_mut(place)) {
-            is.task = self.task_of_move(was, target, to.task);
+            is.task = self.task_of_move(was, target, TaskId(to.task));
         }
         let abandoned = abandoned(&before, &after, slot);
         self.put_group(tx, after)?;

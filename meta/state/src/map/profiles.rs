@@ -230,7 +230,8 @@ impl MapLayer {
         Ok(profile.ok_or_else(missing)?.id())
     }
 
-    pub(crate) fn profile_name(&self, profile: ProfileId) -> String {
+    /// The name of a profile, or its id if it has been removed.
+    pub fn profile_name(&self, profile: ProfileId) -> String {
         let known = self.map.profiles().get(&profile);
         known.map_or_else(|| profile.to_string(), |profile| profile.name().to_string())
     }

@@ -12,7 +12,7 @@ use crate::db::parse::shortened;
 use crate::db::tx::Tx;
 use crate::map::MapLayer;
 use crate::map::admin_state::RETIRED;
-use crate::map::tasks::describe;
+use crate::map::tasks::{DrainCause, Job, Leave, Task};
 
 /// Most disks of one node.
 const DISKS_MAX: usize = 1024;
@@ -100,7 +100,7 @@ impl MapLayer {
             true => disk.duty == AdminState::InService,
             false => disk.duty_reason == UNCONFIRMED && self.tasks.of_disk(disk.id).is_none(),
         };
-        let disks = Vec::from_iter(self.map.disks_of(node).filter(changes).map(|disk| disk.id.0));
+        let disks = Vec::from_iter(self.map.disks_of(node).filter(changes).map(|disk| disk.id));
         let (duty, reason) =
             if is_doubtful { (AdminState::Draining, UNCONFIRMED) } else { (AdminState::InService, "") };
         self.set_duty(tx, &disks, duty, reason)
@@ -142,12 +142,15 @@ impl MapLayer {
     /// Notes a new disk as the replacement of a disk that is being replaced, if both have the same name.
     fn note_replacement(&mut self, tx: &mut Tx<'_>, node: NodeId, name: &Label, new: DiskId) {
         let old = self.map.disks_of(node).filter(|old| old.name == *name);
-        let task = old
-            .filter_map(|old| self.tasks.of_disk(old.id))
-            .find(|task| task.kind() == wire::TaskKind::ReplaceDisk && task.to_disk == 0);
-        if let Some(task) = task.cloned() {
-            self.put_task(tx, wire::Task { to_disk: new.0, ..task });
+        let awaits_disk = |task: &&Task| matches!(&task.job, Job::Drain(drain) if drain.cause == DrainCause::Disk(Leave::Replace(None)));
+        let Some(mut task) = old.filter_map(|old| self.tasks.of_disk(old.id)).find(awaits_disk).cloned()
+        else {
+            return;
+        };
+        if let Job::Drain(drain) = &mut task.job {
+            drain.cause = DrainCause::Disk(Leave::Replace(Some(new)));
         }
+        self.put_task(tx, task);
     }
 
     /// Takes a new disk out of service when its node is being drained.
@@ -157,12 +160,12 @@ impl MapLayer {
         node: NodeId,
         new: DiskId,
     ) -> Option<(AdminState, String)> {
-        // A scrub may be limited to one node, too, but takes no disk out of service.
-        let drains = |task: &&wire::Task| task.kind() == wire::TaskKind::DrainNode && task.node == node.0;
-        let mut task = self.tasks.active().find(drains)?.clone();
-        let reason = describe(&task);
-        task.disks.push(new.0);
-        task.disks.sort_unstable();
+        let mut task = self.tasks.active().find(|task| task.drained_node() == Some(node))?.clone();
+        let reason = task.to_string();
+        if let Job::Drain(drain) = &mut task.job {
+            drain.disks.push(new);
+            drain.disks.sort_unstable();
+        }
         self.put_task(tx, task);
         Some((AdminState::Draining, reason))
     }

@@ -2,7 +2,7 @@
 //!
 //! So a failback copies only the differences, and the puts that the other site never received stay in the history.
 
-use proto::wire::{self, Collection, CopyHead, SitePhase, TaskKind};
+use proto::wire::{self, Collection, CopyHead, SitePhase};
 use proto::{BucketId, ClusterId, ErrorCode, TenantId};
 
 use super::open_point::{compliance_ms, enter};
@@ -60,9 +60,7 @@ impl SiteLayer {
         if follow.if_empty && (!self.tenant_rows().is_empty() || self.sites.heads.len() > 0) {
             return Err(refuse(ErrorCode::NotEmpty, "the cluster is not empty any more: repeat the command"));
         }
-        if let Some(task) =
-            self.tasks().active().find(|task| task.kind().is_deletion() || task.kind() == TaskKind::Restore)
-        {
+        if let Some(task) = self.tasks().active().find(|task| task.tenant().is_some()) {
             return Err(refuse(
                 ErrorCode::Locked,
                 format!("task {} is deleting or restoring buckets: wait for its end", task.id),

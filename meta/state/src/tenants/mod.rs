@@ -150,7 +150,7 @@ impl TenantLayer {
     pub fn names_of(&self, bucket: BucketId) -> Option<(&str, &str)> {
         let row = self.buckets.get(&bucket)?;
         let tenant = match &row.clearing {
-            Some(clearing) => &self.tasks().get(TaskId(clearing.task))?.tenant,
+            Some(clearing) => self.tasks().get(TaskId(clearing.task))?.tenant()?,
             None => &self.tenants.values().find(|tenant| tenant.id == row.tenant)?.name,
         };
         Some((tenant, &row.name))

@@ -426,7 +426,7 @@ impl Cluster {
         self.done(Action::BeginTask(
             message!(BeginTask, command_id: remove, kind: wire::TaskKind::DeleteTenant, tenant: "t"),
         ));
-        while self.state.tasks().active().next().is_some() {
+        while self.state.task_rows().active().next().is_some() {
             self.done(Action::Clear(wire::Clear { task }));
         }
         assert_eq!(self.own_keys().removed_ms, self.now_ms);

@@ -100,7 +100,7 @@ fn versions_leave_with_their_bucket() {
         message!(CreateBucket, command_id: create, tenant: "t", bucket: "b", profile: "rs-2-1"),
     ));
     let with_new = cluster.moment();
-    while cluster.state.tasks().active().next().is_some() {
+    while cluster.state.task_rows().active().next().is_some() {
         cluster.done(Action::Clear(wire::Clear { task }));
     }
     for (as_of_ms, size) in [(with_new, None), (with_old, Some(3))] {
@@ -132,6 +132,6 @@ fn a_running_restore_keeps_no_node_from_stopping() {
     let before = ask(&cluster, &[1]);
     let id = cluster.command_id();
     cluster.done(Action::BeginRestore(message!(BeginRestore, command_id: id, restore: restore)));
-    assert_eq!(cluster.state.tasks().active().count(), 1);
+    assert_eq!(cluster.state.task_rows().active().count(), 1);
     assert_eq!(ask(&cluster, &[1]), before);
 }

@@ -61,7 +61,7 @@ impl Cluster {
         let group = map.groups().values().find(|group| group.profile == profile).unwrap().id.0;
         let new = ids.map(|id| wire::ExtentRef { id: id.to_wire(), group, length: old.length / 2 });
         wire::Swaps {
-            task: self.state.tasks().all().last().unwrap().id,
+            task: self.state.task_rows().all().last().unwrap().id,
             groups: [old.group, group]
                 .map(|id| (&to_placement(map, &map.groups()[&GroupId(id)]).unwrap()).into())
                 .into(),
@@ -83,7 +83,7 @@ impl Cluster {
     }
 
     fn set_recoding(&mut self, state: wire::TaskState) {
-        let (id, command_id) = (self.state.tasks().all().last().unwrap().id, self.command_id());
+        let (id, command_id) = (self.state.task_rows().all().last().unwrap().id, self.command_id());
         self.done(Action::SetTask(message!(SetTask, id: id, state: state, command_id: command_id)));
     }
 
@@ -305,7 +305,7 @@ fn a_weaker_code_needs_two_operators() {
     }
     let request =
         cluster.ask_for(Change::Recode(wire::Recode { may_weaken: true, ..order("rs-2-1", "weak") }));
-    assert_eq!(cluster.state.tasks().active().count(), 0);
+    assert_eq!(cluster.state.task_rows().active().count(), 0);
     cluster.done(Action::SignChange(sign(&request, "operator/bob")));
     assert_eq!(cluster.swap(&old, "weak").0[0].id, cluster.extents_of_a()[0]);
 }

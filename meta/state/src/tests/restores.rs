@@ -58,7 +58,7 @@ impl Cluster {
             self.done(Action::ContinueRestore(wire::ContinueRestore { task, versions_max }));
             self.verify();
         }
-        let task = self.state.tasks().get(proto::TaskId(task)).unwrap();
+        let task = self.state.task_rows().get(proto::TaskId(task)).unwrap();
         assert_eq!(task.state(), TaskState::Done, "{task:?}");
         let counts = task.restored.clone().unwrap().counts.unwrap();
         if versions_max == 0 {
@@ -301,7 +301,7 @@ fn a_restore_fails_when_time_goes_back_before_it() {
     cluster.done(Action::BeginRestore(message!(BeginRestore, command_id: id, restore: restore)));
     set_clocks(&mut cluster, START_MS + 5 * MINUTE_MS);
     cluster.done(Action::ContinueRestore(wire::ContinueRestore { task, versions_max: 0 }));
-    let task = cluster.state.tasks().get(proto::TaskId(task)).unwrap();
+    let task = cluster.state.task_rows().get(proto::TaskId(task)).unwrap();
     assert_eq!(task.state(), wire::TaskState::Failed, "{task:?}");
     assert!(task.reason.contains("set back"), "{task:?}");
 }

@@ -261,7 +261,7 @@ impl Run {
             self.cluster.verify();
             self.cluster.flush();
         }
-        let done = self.cluster.state.tasks().get(proto::TaskId(task.id)).cloned().unwrap();
+        let done = self.cluster.state.task_rows().get(proto::TaskId(task.id)).cloned().unwrap();
         assert_eq!((done.state(), done.slots_done), (wire::TaskState::Done, versions));
         assert_eq!(self.cluster.state.totals().objects, 0);
     }

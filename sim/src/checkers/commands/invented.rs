@@ -22,7 +22,7 @@ pub(super) fn command(machine: &MetaState, now: Timestamp, draws: &Stream) -> wi
     let map = machine.map();
     let disk = || any(map.disks().keys().map(|disk| disk.0), draws);
     let node = || any(map.nodes().keys().map(|node| node.0), draws);
-    let task = || any(machine.tasks().all().map(|task| task.id), draws);
+    let task = || any(machine.task_rows().all().map(|task| task.id), draws);
     let command_id = CommandId::new(now, draws.u128()).to_wire();
     let reason = ["", "worn out"][draws.index(2)].to_owned();
     let action = match draws.below(12) {

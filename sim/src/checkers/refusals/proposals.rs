@@ -22,7 +22,7 @@ fn of_tasks(latest: &Metadata, id: &dyn Fn() -> Bytes) -> Vec<Action> {
         latest.machine.map().disks().values().find(|disk| disk.duty == placement::AdminState::InService);
     let disk = disk.map_or(NOBODY, |disk| disk.id.0);
     let kind = wire::TaskKind::Rebalance.into();
-    let tasks = latest.machine.tasks().all().map(|task| match task.state() {
+    let tasks = latest.machine.task_rows().all().map(|task| match task.state() {
         wire::TaskState::Running | wire::TaskState::Paused => {
             let state = wire::TaskState::Cancelled.into();
             Action::EndTask(wire::EndTask { id: task.id, state, ..Default::default() })

@@ -153,9 +153,11 @@ impl Follower {
                 act.request.as_ref().and_then(|request| request.call.as_ref()),
                 Some(PortalCall::Freeze(_) | PortalCall::StartRestore(_))
             ),
-            Action::ContinueRestore(step) => {
-                replica.machine.tasks().get(proto::TaskId(step.task)).is_none_or(|task| task.member.is_none())
-            }
+            Action::ContinueRestore(step) => replica
+                .machine
+                .task_rows()
+                .get(proto::TaskId(step.task))
+                .is_none_or(|task| task.member.is_none()),
             action => !matches!(action, Action::ImportVersions(_)),
         };
         let outcome = replica.apply_within(position, command)?;

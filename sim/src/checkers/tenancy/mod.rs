@@ -195,7 +195,7 @@ impl Tenancy {
         for _ in 0..UPLOADS {
             self.run(Action::Clear(wire::Clear { task: id }))?;
         }
-        let task = self.machine.tasks().all().find(|task| task.id == id);
+        let task = self.machine.task_rows().all().find(|task| task.id == id);
         same(
             "the task",
             task.map(|task| (task.state(), task.slots_done == task.slots_total)),

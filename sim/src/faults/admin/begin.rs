@@ -79,7 +79,7 @@ pub(in super::super) fn scrub(fault: &Fault<'_>) -> Outcome {
 /// Pauses, resumes or cancels a task, or sets its rate limit.
 pub(in super::super) fn set_task(fault: &Fault<'_>) -> Outcome {
     let Some(metadata) = oracle::latest(fault.cluster) else { return Outcome::Nobody };
-    let tasks: Vec<u32> = metadata.machine.tasks().active().map(|task| task.id).collect();
+    let tasks: Vec<u32> = metadata.machine.task_rows().active().map(|task| task.id).collect();
     let Some(id) = fault.pick(&tasks) else { return Outcome::Nobody };
     let states = [
         TaskState::Paused,

@@ -35,7 +35,7 @@ pub(in super::super) async fn conclude(cluster: &Arc<Cluster>) {
     }
     let Some(metadata) = oracle::latest(cluster) else { return };
     let draws = cluster.world.stream("people in the calm");
-    let tasks: Vec<wire::Task> = metadata.machine.tasks().active().cloned().collect();
+    let tasks: Vec<wire::Task> = metadata.machine.task_rows().active().cloned().collect();
     drop(metadata);
     for set in tasks.iter().filter_map(|task| settle(&draws, task)) {
         let make = |command_id| Call::SetTask(wire::SetTask { command_id, ..set });

@@ -124,7 +124,7 @@ async fn ended(cluster: &Cluster, task: TaskId) -> Option<TaskState> {
         }
         if let Some(metadata) = oracle::latest(cluster) {
             // After a server has lost entries, the task may be missing for a while.
-            let known = metadata.machine.tasks().get(task).map(wire::Task::state);
+            let known = metadata.machine.task_rows().get(task).map(wire::Task::state);
             let is_past = metadata.machine.totals().next_task > task.0;
             match known {
                 Some(TaskState::Running | TaskState::Paused) => {}

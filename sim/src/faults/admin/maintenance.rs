@@ -78,7 +78,7 @@ async fn watch(cluster: &Cluster, nodes: &BTreeSet<NodeId>, time: Duration) {
         cluster.world.sleep(LOOK).await;
         let is_calm = |it: &Metadata| {
             it.machine.nodes_in_maintenance().is_superset(nodes)
-                && it.machine.tasks().active().next().is_none()
+                && it.machine.task_rows().active().next().is_none()
         };
         let Some(latest) = oracle::latest(cluster).filter(|it| is_judged && is_calm(it)) else {
             before.clear();

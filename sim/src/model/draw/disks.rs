@@ -28,7 +28,7 @@ pub(crate) fn command(draw: &Draw<'_>, replica: &Replica) -> Action {
     let node = number(NODES + 1);
     let disk = draw.any(map.disks().keys()).map_or(0, |id| id.0);
     let group = draw.any(map.groups().values()).map(wire::Group::from).unwrap_or_default();
-    let id = draw.any(replica.machine.tasks().active()).map_or(0, |task| task.id);
+    let id = draw.any(replica.machine.task_rows().active()).map_or(0, |task| task.id);
     let health = draw.one_of(&[Health::Up, Health::Up, Health::Suspect, Health::Down]);
     let command_id = draw.id();
     match draw.draws.below(48) {
@@ -97,7 +97,7 @@ pub(crate) fn command(draw: &Draw<'_>, replica: &Replica) -> Action {
             action!(BeginTask { kind, disk, command_id })
         }
         21..23 => {
-            let scrub = replica.machine.tasks().active().find(|task| task.kind() == TaskKind::Scrub);
+            let scrub = replica.machine.task_rows().active().find(|task| task.kind() == TaskKind::Scrub);
             action!(NoteScrub {
                 id: scrub.map_or(id, |task| task.id),
                 slots_done: number(9),
@@ -133,7 +133,7 @@ fn retire(draw: &Draw<'_>, replica: &Replica, any_disk: u32) -> Action {
         return action!(ForgetLeftovers { disk: any_disk });
     };
     match replica.machine.tasks().of_disk(disk.id) {
-        Some(task) => action!(EndTask { id: task.id, state: TaskState::Done }),
+        Some(task) => action!(EndTask { id: task.id.0, state: TaskState::Done }),
         None if disk.duty == AdminState::Retired => action!(ForgetLeftovers { disk: disk.id.0 }),
         None => action!(BeginTask { kind: TaskKind::ReplaceDisk, disk: disk.id.0, command_id: draw.id() }),
     }

@@ -204,7 +204,7 @@ impl ByzantineRun {
     async fn forge_swap(&self) -> Option<()> {
         let state = self.liars_state()?;
         let map = state.machine.map();
-        let task = state.machine.tasks().active().find(|task| task.recoding.is_some())?.id;
+        let task = state.machine.task_rows().active().find(|task| task.recoding.is_some())?.id;
         let all = map.groups().values().filter_map(|group| placement::to_placement(map, group).ok());
         let groups = Vec::from_iter(all.map(|placement| wire::SwapGroup::from(&placement)));
         for extent in state.committed().iter().filter(|extent| !extent.id.is_of_recoding()) {

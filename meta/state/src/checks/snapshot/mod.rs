@@ -33,6 +33,7 @@ use crate::db::tx::{CHUNK, decode, row};
 use crate::guards::requests::Request;
 use crate::map;
 use crate::map::extents::{bytes_of, extent_id};
+use crate::map::tasks::Job;
 use crate::sites::SiteLayer;
 use crate::versions::contents::extents_from;
 
@@ -355,13 +356,12 @@ impl<'a> Comparison<'a> {
             Some((_, found)) if constant(own, old)? != constant(new, &found)? => false,
             Some((t::DELETED, found)) => {
                 // An earlier departure would hide the version from restores.
-                let may_have_left = [0, old.left_ms].contains(&found.left_ms)
-                    || found.left_ms >= self.earliest_ms
-                    || self
-                        .own
-                        .tasks()
-                        .active()
-                        .any(|task| task.kind().is_deletion() && task.created_ms == found.left_ms);
+                let may_have_left =
+                    [0, old.left_ms].contains(&found.left_ms)
+                        || found.left_ms >= self.earliest_ms
+                        || self.own.tasks().active().any(|task| {
+                            matches!(task.job, Job::Deletion(_)) && task.created_ms == found.left_ms
+                        });
                 is_free && found.deleted_ms >= earliest_ms && may_have_left
             }
             Some((_, found)) => {

@@ -221,7 +221,7 @@ fn own_restores(state: &SiteLayer, tenant: &wire::TenantRow) -> wire::PortalRest
             && task.tenant == tenant.name
             && task.created_ms >= tenant.created_ms
     };
-    let mut tasks: Vec<_> = state.tasks().all().filter(is_own).cloned().collect();
+    let mut tasks: Vec<_> = state.task_rows().all().filter(is_own).cloned().collect();
     tasks.sort_by_key(|task| std::cmp::Reverse(task.id));
     tasks.truncate(RESTORES_MAX);
     wire::PortalRestores { tasks }

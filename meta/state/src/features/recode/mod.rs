@@ -13,12 +13,10 @@ pub(crate) mod swap;
 use placement::{Group, Profile};
 use proto::{BucketId, ErrorCode, ProfileId, wire};
 use wire::change_request::Change;
-use wire::{TaskKind, TaskState};
 
 use crate::db::error::{Result, invalid, refuse};
-use crate::db::parse::next_id;
 use crate::db::tx::Tx;
-use crate::map::tasks::describe;
+use crate::map::tasks::{Job, Progress, Recoding, Task};
 use crate::sites::SiteLayer;
 
 pub use release::{is_sound, obstacle_to_release};
@@ -104,7 +102,7 @@ pub fn check_recode<'a>(state: &'a SiteLayer, order: &wire::Recode) -> Result<(C
     {
         let sentence = format!(
             "{} {}: wait for its end, or type `clusterctl task cancel {}`",
-            describe(task),
+            task,
             if other.to == to {
                 "has this data already"
             } else {
@@ -133,30 +131,29 @@ pub(crate) fn begin_recode(state: &mut SiteLayer, tx: &mut Tx<'_>, order: &wire:
         );
         return Err(refuse(ErrorCode::ApprovalNeeded, sentence));
     }
-    let (id, next) = next_id(state.totals.next_task, "tasks")?;
-    state.totals.next_task = next;
-    let bucket = if let Source::Bucket(bucket) = conversion.source { bucket.0 } else { 0 };
-    let task = wire::Task {
-        id,
-        kind: TaskKind::Recode.into(),
-        state: TaskState::Running.into(),
-        created_ms: tx.now.as_millis(),
-        limit_bytes_per_s: order.limit_bytes_per_s,
-        bytes_total: bytes_of_source(state, conversion.source),
-        recoding: Some(wire::Recoding { order: Some(order.clone()), bucket, kept_bytes: 0 }),
-        ..Default::default()
+    let bucket = match conversion.source {
+        Source::Bucket(bucket) => Some(bucket),
+        Source::Profile(_) => None,
     };
+    // Nobody has counted the extents, so only the bytes have a total.
+    let extents = Progress::of(0, bytes_of_source(state, conversion.source));
+    let job = Job::Recoding(Recoding { order: order.clone(), bucket, kept_bytes: 0, extents });
+    let task =
+        Task { limit_bytes_per_s: order.limit_bytes_per_s, ..Task::new(state.take_task_id()?, tx.now, job) };
     state.put_task(tx, task);
     Ok(())
 }
 
 /// The recodings that run or are paused. A task counts only with its signed order, which a snapshot cannot invent.
-pub fn conversions(state: &SiteLayer) -> impl Iterator<Item = (&wire::Task, Conversion)> {
+pub fn conversions(state: &SiteLayer) -> impl Iterator<Item = (&Task, Conversion)> {
     state.tasks().active().filter_map(|task| {
-        let order = task.recode().filter(|order| state.signed_recodes().any(|signed| signed == *order))?;
+        let Job::Recoding(Recoding { order, bucket, .. }) = &task.job else { return None };
+        if !state.signed_recodes().any(|signed| signed == order) {
+            return None;
+        }
         let named = |name: &str| state.map().profile_named(name).map(Profile::id);
         let source = match order.from.as_str() {
-            "" => Source::Bucket(BucketId(task.recoding.as_ref()?.bucket)),
+            "" => Source::Bucket((*bucket)?),
             from => Source::Profile(named(from)?),
         };
         Some((task, Conversion { source, to: named(&order.to)?, may_weaken: order.may_weaken }))
@@ -232,8 +229,8 @@ pub fn writer_of(state: &SiteLayer, conversion: Conversion) -> Option<String> {
 }
 
 /// Whether a recoding has no writers and no old extents left. Only the leader knows whether it has found all extents.
-pub fn may_end_recode(state: &SiteLayer, task: &wire::Task) -> bool {
-    task.recoding.as_ref().is_some_and(|recoding| recoding.kept_bytes == 0)
+pub fn may_end_recode(state: &SiteLayer, task: &Task) -> bool {
+    matches!(task.job, Job::Recoding(Recoding { kept_bytes: 0, .. }))
         && conversions(state)
             .any(|(other, conversion)| other.id == task.id && writer_of(state, conversion).is_none())
 }

@@ -14,6 +14,7 @@ use crate::db::tables as t;
 use crate::db::tx::{Tx, row};
 use crate::map::forwarding::key_of;
 use crate::map::swaps;
+use crate::map::tasks::Job;
 use crate::sites::SiteLayer;
 
 /// The places of backups that are told apart. Further places share an entry.
@@ -62,8 +63,10 @@ pub(crate) fn release_extents(
         state.retire_old(tx, &old)?;
     }
     tx.delete(t::SWAPS, key);
-    if let Some(mut task) = state.tasks().get(TaskId(release.task)).filter(|task| task.is_active()).cloned() {
-        task.recoding.iter_mut().for_each(|it| it.kept_bytes = it.kept_bytes.saturating_sub(release.bytes));
+    if let Some(mut task) = state.tasks().get_active(TaskId(release.task)).cloned()
+        && let Job::Recoding(recoding) = &mut task.job
+    {
+        recoding.kept_bytes = recoding.kept_bytes.saturating_sub(release.bytes);
         state.put_task(tx, task);
     }
     Ok(Outcome::Done(true))
@@ -80,7 +83,7 @@ pub fn obstacle_to_release(
     release: &wire::ReleaseExtents,
     now: Timestamp,
 ) -> Result<Option<String>> {
-    if state.tasks().get(TaskId(release.task)).is_some_and(|task| task.state() == wire::TaskState::Paused) {
+    if state.tasks().get(TaskId(release.task)).is_some_and(|task| task.state == wire::TaskState::Paused) {
         return Ok(Some(format!("task {} is paused", release.task)));
     }
     if state.retention_time_at(now).as_millis() < release.due_ms {

@@ -19,6 +19,7 @@ use crate::db::tx::Tx;
 use crate::features::recode::{conversions, destination};
 use crate::map::extents::extent_id;
 use crate::map::forwarding::key_of;
+use crate::map::tasks::Job;
 use crate::map::{swaps, wrong_map};
 use crate::sites::SiteLayer;
 
@@ -50,7 +51,7 @@ pub(crate) fn swap_extents(
 ) -> Result<Outcome> {
     let batch = signed_swaps(state, &signed, tx.now)?;
     let found = conversions(state)
-        .find(|(task, _)| task.id == batch.task && task.state() == wire::TaskState::Running);
+        .find(|(task, _)| task.id.0 == batch.task && task.state == wire::TaskState::Running);
     let (task, conversion) =
         found.ok_or_else(|| invalid(format!("task {} is no running recoding", batch.task)))?;
     let mut task = task.clone();
@@ -73,11 +74,11 @@ pub(crate) fn swap_extents(
         return Ok(Outcome::Done(true));
     }
 
-    let keep_ms = task.recode().map_or(0, |order| order.keep_ms);
+    let Job::Recoding(recoding) = &mut task.job else { return Ok(Outcome::Done(true)) };
     let release = wire::ReleaseExtents {
         batch: tx.version.0.saturating_sub(state.totals.version_base),
-        due_ms: state.retention_time().as_millis().saturating_add(keep_ms),
-        task: task.id,
+        due_ms: state.retention_time().as_millis().saturating_add(recoding.order.keep_ms),
+        task: task.id.0,
         bytes: due.iter().map(|(old, ..)| old.length).sum(),
     };
     for (old, row, successors) in &due {
@@ -95,8 +96,8 @@ pub(crate) fn swap_extents(
     tx.put(t::SWAPS, swaps::evidence_key(release.batch), &signed);
     tx.put_bytes(t::SWAPS, swaps::uses_key(release.batch), t::bytes_value(due.len() as u64));
     tx.put(t::SWAPS, swaps::release_key(&release), &release);
-    task.count_done(due.len() as u64, release.bytes);
-    task.recoding.iter_mut().for_each(|it| it.kept_bytes = it.kept_bytes.saturating_add(release.bytes));
+    recoding.extents.add(due.len() as u64, release.bytes);
+    recoding.kept_bytes = recoding.kept_bytes.saturating_add(release.bytes);
     state.put_task(tx, task);
     Ok(Outcome::Done(true))
 }

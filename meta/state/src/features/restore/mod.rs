@@ -15,10 +15,8 @@ use env::{KeyRange, KvRead};
 use proto::prost::Message;
 use proto::{BucketName, ErrorCode, ObjectKey, TaskId, Timestamp, wire};
 use wire::outcome::Outcome;
-use wire::{TaskKind, TaskState};
 
 use crate::db::error::{Error, Result, invalid, refuse};
-use crate::db::parse::next_id;
 use crate::db::pending::Pending;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
@@ -28,7 +26,7 @@ use crate::features::restore::buckets::{
 use crate::features::restore::versions::restore_versions;
 use crate::guards::GuardLayer;
 use crate::guards::watch::caller;
-use crate::map::tasks::{Ending, describe};
+use crate::map::tasks::{Ending, Job, Progress, Restore, Task};
 use crate::tenants::bounds::Sharing;
 use crate::versions::history;
 
@@ -64,7 +62,8 @@ pub(crate) fn tell_restore(
 ) -> Result<()> {
     if state.level() >= proto::Level::SOUND_RESTORES
         && let Some(mut task) = state.restore_of(tenant).cloned()
-        && let Some(progress) = task.restored.as_mut().filter(|progress| progress.bucket == bucket)
+        && let Job::Restore(restore) = &mut task.job
+        && let Some(progress) = restore.position.as_mut().filter(|progress| progress.bucket == bucket)
     {
         let row = state.bucket(tenant, bucket)?;
         progress.has_named |= row.versioning() == wire::Versioning::Enabled;
@@ -76,14 +75,8 @@ pub(crate) fn tell_restore(
 
 /// Commands that continue the running restores.
 pub fn restores(state: &GuardLayer, versions_max: u32) -> Vec<wire::ContinueRestore> {
-    let is_running =
-        |task: &&wire::Task| task.state() == TaskState::Running && task.kind() == TaskKind::Restore;
-    state
-        .tasks()
-        .active()
-        .filter(is_running)
-        .map(|task| wire::ContinueRestore { task: task.id, versions_max })
-        .collect()
+    let restores = state.tasks().running().filter(|task| matches!(task.job, Job::Restore(_)));
+    restores.map(|task| wire::ContinueRestore { task: task.id.0, versions_max }).collect()
 }
 
 pub(crate) fn begin_restore(
@@ -93,34 +86,27 @@ pub(crate) fn begin_restore(
 ) -> Result<Outcome> {
     let restore = begin.restore.unwrap_or_default();
     if let Some(task) = state.restore_of(&restore.tenant) {
-        if task.restore.as_ref() == Some(&restore) {
-            return Ok(Outcome::Task(task.clone()));
+        if matches!(&task.job, Job::Restore(running) if running.order == restore) {
+            return Ok(Outcome::Task(task.to_row()));
         }
-        return Err(invalid(format!("{} is under way: wait for it, or cancel it", describe(task))));
+        return Err(invalid(format!("{} is under way: wait for it, or cancel it", task)));
     }
     check_new_restore(state, tx, &restore)?;
-    let (id, next) = next_id(state.totals.next_task, "tasks")?;
+    let id = state.take_task_id()?;
     let member = (!tx.person.is_empty() && state.level() >= proto::Level::HISTORIES).then(|| caller(tx));
     if let Some(member) = &member {
         let event = history::event(tx, member.clone(), "begin-restore", &restore.to_string());
         state.remember_event(tx, &restore.tenant, event)?;
     }
-    let task = wire::Task {
-        member,
+    let versions = Progress::of(begin.versions_total, begin.bytes_total);
+    let task = Task::new(
         id,
-        kind: TaskKind::Restore.into(),
-        state: TaskState::Running.into(),
-        created_ms: tx.now.as_millis(),
-        slots_total: begin.versions_total,
-        bytes_total: begin.bytes_total,
-        tenant: restore.tenant.clone(),
-        bucket: restore.bucket.clone(),
-        restore: Some(restore),
-        ..Default::default()
-    };
-    state.totals.next_task = next;
-    state.put_task(tx, task.clone());
-    Ok(Outcome::Task(task))
+        tx.now,
+        Job::Restore(Box::new(Restore { order: restore, position: None, member, versions })),
+    );
+    let row = task.to_row();
+    state.put_task(tx, task);
+    Ok(Outcome::Task(row))
 }
 
 fn check_new_restore(state: &GuardLayer, tx: &Tx<'_>, restore: &wire::Restore) -> Result<()> {
@@ -174,10 +160,12 @@ fn check_restorable(state: &GuardLayer, tenant: &str) -> Result<()> {
             format!("tenant {tenant} is deleted: create it again with `clusterctl tenant create {tenant}`");
         return Err(refuse(ErrorCode::NoSuchTenant, sentence));
     }
-    if let Some(task) = state.tasks().active().find(|task| task.kind().is_deletion() && task.tenant == tenant)
+    if let Some(task) = state
+        .tasks()
+        .active()
+        .find(|task| matches!(task.job, Job::Deletion(_)) && task.tenant() == Some(tenant))
     {
-        let sentence =
-            format!("{} is under way: let it end, since its versions can be restored then", describe(task));
+        let sentence = format!("{} is under way: let it end, since its versions can be restored then", task);
         return Err(refuse(ErrorCode::WrongBucketState, sentence));
     }
     state.check_counted_bytes(tenant, Sharing::Restore)?;
@@ -189,31 +177,31 @@ pub(crate) fn continue_restore(
     tx: &mut Tx<'_>,
     next: wire::ContinueRestore,
 ) -> Result<Outcome> {
-    let task =
-        state.tasks().get(TaskId(next.task)).filter(|task| task.state() == TaskState::Running).cloned();
-    let Some((restore, mut task)) = task.and_then(|task| Some((task.restore.clone()?, task))) else {
+    let id = TaskId(next.task);
+    let Some(mut task) = state.tasks().running().find(|task| task.id == id).cloned() else {
         return Ok(Outcome::Done(true));
     };
-    let mut step = Step::new(&restore, task.created_ms, task.restored.take());
-    step.keeps_quota = task.member.is_some() && !restore.into.is_empty();
-    let ending = match check_restorable(state, &restore.tenant)
-        .and_then(|()| check_still_past(state, tx, &restore))
-        .and_then(|()| take_step(state, tx, &mut step, next.versions_max))
-    {
-        Ok(is_done) => is_done.then(Ending::done),
+    let Job::Restore(restore) = &mut task.job else { return Ok(Outcome::Done(true)) };
+    let Restore { order, position, member, versions } = &mut **restore;
+    let mut step = Step::new(order, task.created_ms, position.take());
+    step.keeps_quota = member.is_some() && !order.into.is_empty();
+    let stepped = check_restorable(state, &order.tenant)
+        .and_then(|()| check_still_past(state, tx, order))
+        .and_then(|()| take_step(state, tx, &mut step, next.versions_max));
+    let ending = match stepped {
+        Ok(true) => Some(Ending::done()),
+        Ok(false) => None,
         Err(Error::Refused(failure)) => Some(Ending::failed(&failure.message)),
         Err(error) => return Err(error),
     };
-    if let Some(member) = &task.member {
-        state.count_own_restore(tx, &restore.tenant, member)?;
+    if let Some(member) = member {
+        state.count_own_restore(tx, &order.tenant, member)?;
     }
-    (task.slots_done, task.bytes_done) = (step.counts.versions_read, step.counts.bytes);
-    task.slots_total = task.slots_total.max(task.slots_done);
-    task.bytes_total = task.bytes_total.max(task.bytes_done);
-    task.restored = Some(step.into_progress());
+    versions.set_done(step.counts.versions_read, step.counts.bytes);
+    *position = Some(step.into_progress());
     state.put_task(tx, task);
     if let Some(ending) = ending {
-        state.finish_task(tx, next.task, &ending);
+        state.finish_task(tx, id, &ending);
     }
     Ok(Outcome::Done(true))
 }

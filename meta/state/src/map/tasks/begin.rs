@@ -9,10 +9,10 @@ use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
 use crate::db::error::{Error, Result, invalid};
-use crate::db::parse::{next_id, shortened};
+use crate::db::parse::shortened;
 use crate::db::tx::Tx;
 use crate::map::MapLayer;
-use crate::map::tasks::{ExistingTask, Scope, describe};
+use crate::map::tasks::{Drain, DrainCause, Job, Leave, Progress, Scope, Scrub, Task};
 
 /// Tasks that run or are paused at once.
 const ACTIVE_MAX: usize = 256;
@@ -30,41 +30,15 @@ pub enum TaskGoal {
     Scrub(Scope),
 }
 
-/// Why slots leave a disk. A stronger reason takes over the task of a weaker one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Leave {
-    /// The disk is wanted elsewhere.
-    Drain,
-    /// The disk is not reliable.
-    Fail,
-    /// The disk is removed. Another disk may have taken its place.
-    Replace(Option<DiskId>),
-}
-
-impl Leave {
-    fn kind(self) -> TaskKind {
-        match self {
-            Self::Drain => TaskKind::DrainDisk,
-            Self::Fail => TaskKind::FailDisk,
-            Self::Replace(_) => TaskKind::ReplaceDisk,
-        }
-    }
-
-    fn duty(self) -> AdminState {
-        match self {
-            Self::Drain => AdminState::Draining,
-            Self::Fail | Self::Replace(_) => AdminState::Failed,
-        }
-    }
-
-    fn of(task: &wire::Task) -> Option<Self> {
-        match task.kind() {
-            TaskKind::DrainDisk => Some(Self::Drain),
-            TaskKind::FailDisk => Some(Self::Fail),
-            TaskKind::ReplaceDisk => Some(Self::Replace(None)),
-            _ => None,
-        }
-    }
+/// A task that exists already for a goal.
+#[derive(Clone, Debug, PartialEq)]
+pub enum ExistingTask {
+    /// The task runs already.
+    Runs(TaskId),
+    /// A task for a weaker reason exists, and the goal takes it over.
+    TakesOver(TaskId),
+    /// There is no such task. A new task would empty these disks.
+    New(Vec<DiskId>),
 }
 
 impl MapLayer {
@@ -79,8 +53,8 @@ impl MapLayer {
         let goal = self.parse_goal(begin)?;
         let found = match goal {
             TaskGoal::Rebalance => {
-                let running = self.tasks.active().find(|task| task.kind() == TaskKind::Rebalance);
-                running.map_or(ExistingTask::New(Vec::new()), |task| ExistingTask::Runs(TaskId(task.id)))
+                let running = self.tasks.active().find(|task| matches!(task.job, Job::Rebalance { .. }));
+                running.map_or(ExistingTask::New(Vec::new()), |task| ExistingTask::Runs(task.id))
             }
             TaskGoal::DrainNode(node) => self.look_at_node(node)?,
             TaskGoal::LeaveDisk(disk, why) => self.look_at_disk(disk, why)?,
@@ -149,8 +123,8 @@ impl MapLayer {
         let mut disks = Vec::new();
         for disk in self.map.disks_of(node).filter(|disk| disk.duty != AdminState::Retired) {
             match self.tasks.of_disk(disk.id) {
-                Some(task) if task.node == node.0 => return Ok(ExistingTask::Runs(TaskId(task.id))),
-                Some(task) if task.kind() == TaskKind::DrainDisk => return Err(in_the_way(task)),
+                Some(task) if task.drained_node() == Some(node) => return Ok(ExistingTask::Runs(task.id)),
+                Some(task) if reason_to_leave(task) == Some(Leave::Drain) => return Err(in_the_way(task)),
                 // Another task empties the disk already, for a stronger reason.
                 Some(_) => {}
                 None if disk.duty.is_given_up() => {}
@@ -165,15 +139,15 @@ impl MapLayer {
 
     fn look_at_disk(&self, disk: DiskId, why: Leave) -> Result<ExistingTask> {
         if let Some(task) = self.tasks.of_disk(disk) {
-            return match Leave::of(task) {
-                Some(Leave::Replace(_)) if why >= Leave::Fail => Ok(ExistingTask::Runs(TaskId(task.id))),
-                Some(known) if known == why => Ok(ExistingTask::Runs(TaskId(task.id))),
-                Some(known) if known < why => Ok(ExistingTask::TakesOver(TaskId(task.id))),
+            return match reason_to_leave(task) {
+                Some(Leave::Replace(_)) if why >= Leave::Fail => Ok(ExistingTask::Runs(task.id)),
+                Some(known) if known == why => Ok(ExistingTask::Runs(task.id)),
+                Some(known) if known < why => Ok(ExistingTask::TakesOver(task.id)),
                 // One disk of a node that is being drained has failed. Its slots leave it anyway, only sooner.
                 None if why == Leave::Fail && self.map.disk_duty(disk).is_given_up() => {
-                    Ok(ExistingTask::Runs(TaskId(task.id)))
+                    Ok(ExistingTask::Runs(task.id))
                 }
-                None if why == Leave::Fail => Ok(ExistingTask::TakesOver(TaskId(task.id))),
+                None if why == Leave::Fail => Ok(ExistingTask::TakesOver(task.id)),
                 _ => Err(in_the_way(task)),
             };
         }
@@ -192,9 +166,9 @@ impl MapLayer {
         let task = match found {
             ExistingTask::Runs(task) => self.tasks.known(task)?.clone(),
             ExistingTask::TakesOver(task) => self.take_over(tx, &begin.reason, goal, task)?,
-            ExistingTask::New(disks) => self.new_task(tx, &begin, goal, &disks)?,
+            ExistingTask::New(disks) => self.new_task(tx, &begin, goal, disks)?,
         };
-        Ok(Outcome::Task(task))
+        Ok(Outcome::Task(task.to_row()))
     }
 
     /// The cluster itself gives up a disk.
@@ -204,45 +178,36 @@ impl MapLayer {
         self.begin_disk_task(tx, begin)
     }
 
-    fn take_over(
-        &mut self,
-        tx: &mut Tx<'_>,
-        reason: &str,
-        goal: TaskGoal,
-        task: TaskId,
-    ) -> Result<wire::Task> {
+    /// Gives a disk that a task empties already a stronger reason to leave.
+    fn take_over(&mut self, tx: &mut Tx<'_>, reason: &str, goal: TaskGoal, task: TaskId) -> Result<Task> {
         let mut task = self.tasks.known(task)?.clone();
-        if let TaskGoal::LeaveDisk(disk, why) = goal {
-            if task.kind() == TaskKind::DrainNode {
-                self.set_duty(tx, &[disk.0], why.duty(), &duty_reason(&task, reason))?;
-                return Ok(task);
-            }
-            task.set_kind(why.kind());
+        let (TaskGoal::LeaveDisk(disk, why), Job::Drain(drain)) = (goal, &mut task.job) else {
+            return Ok(task);
+        };
+        let cause = DrainCause::Disk(why);
+        // The drain of a node stays as it is, since it has other disks, too.
+        if let DrainCause::Disk(_) = drain.cause {
+            drain.cause = cause;
             // The task for the weaker reason may have been paused.
-            task.set_state(TaskState::Running);
-            if let Leave::Replace(Some(new)) = why {
-                task.to_disk = new.0;
-            }
+            task.state = TaskState::Running;
             self.put_task(tx, task.clone());
-            self.set_duty(tx, &task.disks, why.duty(), &duty_reason(&task, reason))?;
         }
+        self.set_duty(tx, &[disk], cause.duty(), &duty_reason(&task, reason))?;
         Ok(task)
     }
 
     /// Called when the drain of a node with these disks is cancelled. Disks that were given up meanwhile are still emptied, each
     /// by a task of its own from now on. Returns the other disks.
-    pub(crate) fn keep_given_up(&mut self, tx: &mut Tx<'_>, disks: &[u32]) -> Result<Vec<u32>> {
-        let (given_up, others): (Vec<u32>, Vec<u32>) =
-            disks.iter().partition(|disk| self.map.disk_duty(DiskId(**disk)) == AdminState::Failed);
+    pub(crate) fn keep_given_up(&mut self, tx: &mut Tx<'_>, disks: &[DiskId]) -> Result<Vec<DiskId>> {
+        let (given_up, others): (Vec<DiskId>, Vec<DiskId>) =
+            disks.iter().partition(|disk| self.map.disk_duty(**disk) == AdminState::Failed);
         let ids = u32::try_from(given_up.len()).ok().and_then(|new| self.totals.next_task.checked_add(new));
         ids.ok_or_else(|| invalid("the ids of tasks are used up"))?;
         for disk in given_up {
-            let reason = self.known_disk(disk)?.duty_reason.clone();
-            let begin =
-                wire::BeginTask { kind: TaskKind::FailDisk.into(), disk, reason, ..Default::default() };
-            let disk = DiskId(disk);
+            let reason = self.known_disk(disk.0)?.duty_reason.clone();
+            let begin = wire::BeginTask { reason, ..Default::default() };
             // The number of running tasks is not limited here, since each disk is in one task at most.
-            self.new_task(tx, &begin, TaskGoal::LeaveDisk(disk, Leave::Fail), &[disk])?;
+            self.new_task(tx, &begin, TaskGoal::LeaveDisk(disk, Leave::Fail), vec![disk])?;
         }
         Ok(others)
     }
@@ -252,41 +217,32 @@ impl MapLayer {
         tx: &mut Tx<'_>,
         begin: &wire::BeginTask,
         goal: TaskGoal,
-        disks: &[DiskId],
-    ) -> Result<wire::Task> {
-        let (id, next) = next_id(self.totals.next_task, "tasks")?;
-        let (slots, bytes) = match goal {
-            TaskGoal::Rebalance | TaskGoal::Scrub(_) => (begin.slots_total, begin.bytes_total),
-            TaskGoal::DrainNode(_) | TaskGoal::LeaveDisk(..) => self.slots_and_bytes(disks),
+        disks: Vec<DiskId>,
+    ) -> Result<Task> {
+        // Only the leader's plan knows the work of a rebalance or a scrub.
+        let planned = Progress::of(begin.slots_total, begin.bytes_total);
+        let job = match goal {
+            TaskGoal::DrainNode(node) => self.drain_of(DrainCause::Node(node), disks),
+            TaskGoal::LeaveDisk(_, why) => self.drain_of(DrainCause::Disk(why), disks),
+            TaskGoal::Rebalance => Job::Rebalance { slots: planned },
+            TaskGoal::Scrub(scope) => Job::Scrub(Scrub { scope, slots: planned, damaged_extents: 0 }),
         };
-        let mut task = wire::Task {
-            id,
-            kind: begin.kind,
-            state: TaskState::Running.into(),
+        let task = Task {
             reason: shortened(&begin.reason, REASON_BYTES_MAX),
-            created_ms: tx.now.as_millis(),
             limit_bytes_per_s: begin.limit_bytes_per_s,
-            node: begin.node,
-            disks: disks.iter().map(|disk| disk.0).collect(),
-            slots_total: slots,
-            bytes_total: bytes,
-            ..Default::default()
+            ..Task::new(self.take_task_id()?, tx.now, job)
         };
-        task.disks.sort_unstable();
-        let mut duty = AdminState::Draining;
-        if let TaskGoal::LeaveDisk(_, why) = goal {
-            duty = why.duty();
-            if let Leave::Replace(Some(new)) = why {
-                task.to_disk = new.0;
-            }
-        }
-        if let TaskGoal::Scrub(_) = goal {
-            task.scrub = Some(wire::Scrub { disk: begin.disk, deep: begin.deep, damaged: 0 });
-        }
-        self.totals.next_task = next;
         self.put_task(tx, task.clone());
-        self.set_duty(tx, &task.disks, duty, &duty_reason(&task, &begin.reason))?;
+        if let Job::Drain(drain) = &task.job {
+            self.set_duty(tx, &drain.disks, drain.cause.duty(), &duty_reason(&task, &begin.reason))?;
+        }
         Ok(task)
+    }
+
+    fn drain_of(&self, cause: DrainCause, mut disks: Vec<DiskId>) -> Job {
+        disks.sort_unstable();
+        let (slots, bytes) = self.slots_and_bytes(&disks);
+        Job::Drain(Drain { cause, disks, slots: Progress::of(slots, bytes) })
     }
 
     /// The number of slots on these disks, and their bytes.
@@ -304,19 +260,25 @@ impl MapLayer {
     }
 }
 
-/// Why the disks of a task are out of service: the task, and the reason that was given for the task.
-fn duty_reason(task: &wire::Task, reason: &str) -> String {
-    match reason {
-        "" => describe(task),
-        reason => shortened(&format!("{}: {reason}", describe(task)), REASON_BYTES_MAX),
+/// `None` unless the task empties a single disk.
+fn reason_to_leave(task: &Task) -> Option<Leave> {
+    match task.job {
+        Job::Drain(Drain { cause: DrainCause::Disk(why), .. }) => Some(why),
+        _ => None,
     }
 }
 
-fn in_the_way(task: &wire::Task) -> Error {
-    let sentence = format!(
-        "{} is in the way: wait until it is done, or cancel it with `clusterctl task cancel {}`",
-        describe(task),
+/// Why the disks of a task are out of service: the task, and the reason that was given for the task.
+fn duty_reason(task: &Task, reason: &str) -> String {
+    match reason {
+        "" => task.to_string(),
+        reason => shortened(&format!("{task}: {reason}"), REASON_BYTES_MAX),
+    }
+}
+
+fn in_the_way(task: &Task) -> Error {
+    invalid(format!(
+        "{task} is in the way: wait until it is done, or cancel it with `clusterctl task cancel {}`",
         task.id
-    );
-    invalid(sentence)
+    ))
 }

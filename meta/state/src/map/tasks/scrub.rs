@@ -6,12 +6,12 @@
 use placement::Disk;
 use proto::{DiskId, wire};
 use wire::outcome::Outcome;
-use wire::{TaskKind, TaskState};
 
 use crate::db::error::{Result, invalid};
 use crate::db::tx::Tx;
 use crate::map::MapLayer;
-use crate::map::tasks::{ExistingTask, Scope, describe};
+use crate::map::tasks::begin::ExistingTask;
+use crate::map::tasks::{Job, Progress, Scope, Scrub, Task};
 
 impl MapLayer {
     /// The disks of a scope that have a slot to read.
@@ -26,15 +26,14 @@ impl MapLayer {
             return Err(invalid("there is nothing to read: none of these disks has a slot of any group"));
         }
         for task in self.tasks.active() {
-            let Some(other) = Scope::of(task) else { continue };
+            let Job::Scrub(Scrub { scope: other, .. }) = task.job else { continue };
             if (other.node, other.disk) == (scope.node, scope.disk) && other.deep >= scope.deep {
-                return Ok(ExistingTask::Runs(proto::TaskId(task.id)));
+                return Ok(ExistingTask::Runs(task.id));
             }
             if self.disks_to_read(scope).any(|disk| other.covers(disk)) {
                 return Err(invalid(format!(
                     "{} reads some of these disks: wait until it is done, or cancel it with `clusterctl task cancel {}`",
-                    describe(task),
-                    task.id
+                    task, task.id
                 )));
             }
         }
@@ -43,16 +42,17 @@ impl MapLayer {
 
     /// Takes over the progress of a scrub from the leader. Progress never falls, and the scrub ends when all slots are read.
     pub(crate) fn record_scrub(&mut self, tx: &mut Tx<'_>, note: wire::NoteScrub) -> Result<Outcome> {
-        let task = self.tasks.get(proto::TaskId(note.id)).filter(|task| task.is_active());
-        let Some(before) = task.filter(|task| task.kind() == TaskKind::Scrub) else {
+        let task = self.tasks.get_active(proto::TaskId(note.id));
+        let Some(task @ &Task { job: Job::Scrub(before), .. }) = task else {
             return Err(invalid(format!("task {} is no scrub that is under way", note.id)));
         };
-        let mut task = before.clone();
-        task.slots_done = task.slots_done.max(note.slots_done);
-        task.bytes_done = task.bytes_done.max(note.bytes_done);
-        task.slots_total = task.slots_total.max(note.slots_total).max(task.slots_done);
-        task.bytes_total = task.bytes_total.max(note.bytes_total).max(task.bytes_done);
-        if task != *before {
+        let mut slots = Progress::of(
+            before.slots.total.max(note.slots_total),
+            before.slots.bytes_total.max(note.bytes_total),
+        );
+        slots.set_done(before.slots.done.max(note.slots_done), before.slots.bytes_done.max(note.bytes_done));
+        if slots != before.slots {
+            let task = Task { job: Job::Scrub(Scrub { slots, ..before }), ..task.clone() };
             self.put_task(tx, task);
         }
         Ok(Outcome::Done(true))
@@ -61,12 +61,10 @@ impl MapLayer {
     /// Adds `found` damaged or wrong extents on a disk to the result of the scrub that reads the disk.
     pub(crate) fn count_found(&mut self, tx: &mut Tx<'_>, disk: DiskId, found: u32) {
         let Some(disk) = self.map.disks().get(&disk).filter(|_| found > 0) else { return };
-        let reads = |task: &&wire::Task| {
-            task.state() == TaskState::Running && Scope::of(task).is_some_and(|scope| scope.covers(disk))
-        };
-        let Some(mut task) = self.tasks.active().find(reads).cloned() else { return };
-        if let Some(scrub) = &mut task.scrub {
-            scrub.damaged = scrub.damaged.saturating_add(found.into());
+        let reads = |task: &&Task| matches!(task.job, Job::Scrub(scrub) if scrub.scope.covers(disk));
+        let Some(mut task) = self.tasks.running().find(reads).cloned() else { return };
+        if let Job::Scrub(scrub) = &mut task.job {
+            scrub.damaged_extents = scrub.damaged_extents.saturating_add(found.into());
         }
         self.put_task(tx, task);
     }

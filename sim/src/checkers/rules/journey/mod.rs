@@ -448,7 +448,7 @@ impl<'a> Journey<'a> {
             };
             Vec::from_iter(tasks.map(step)).into_iter().try_for_each(|action| self.propose(action))?;
         }
-        let Some(task) = self.draw().any(self.replica.machine.tasks().active()) else { return Ok(()) };
+        let Some(task) = self.draw().any(self.replica.machine.task_rows().active()) else { return Ok(()) };
         self.propose(Action::EndTask(message!(EndTask { id: task.id, state: wire::TaskState::Done })))
     }
 
@@ -461,7 +461,7 @@ impl<'a> Journey<'a> {
         for _ in 0..8 {
             let (draw, machine) = (self.draw(), &self.replica.machine);
             let Some(disk) = draw.any(machine.map().disks_of(node)) else { break };
-            let id = machine.tasks().of_disk(disk.id).map_or(0, |task| task.id);
+            let id = machine.tasks().of_disk(disk.id).map_or(0, |task| task.id.0);
             let (node, disk, command_id) = (node.0, disk.id.0, draw.id());
             self.send(draw.by_operator(match self.draws.below(10) {
                 0..3 => call!(BeginTask { kind: DrainNode, node, command_id }),

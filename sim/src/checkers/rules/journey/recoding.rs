@@ -40,7 +40,7 @@ impl Journey<'_> {
     fn draw_swap(&self) -> Option<Action> {
         let draw = self.draw();
         let map = self.replica.machine.map();
-        let task = self.replica.machine.tasks().active().find(|task| task.recoding.is_some())?.id;
+        let task = self.replica.machine.task_rows().active().find(|task| task.recoding.is_some())?.id;
         let (key, value) = draw.any(self.replica.rows.rows(tables::EXTENTS).into_iter())?;
         let (group, id) = tables::extent_of(&key).ok()?;
         let length = wire::ExtentRow::decode(value).ok()?.length;
