@@ -1,16 +1,16 @@
-//! The metadata service: Raft, the state machine, the healer.
+//! The metadata service: Raft, the server, and the leader's decisions.
 //!
-//! A few metadata servers keep one replicated log. [`state`] applies the log entry by entry, as a pure function of state and
-//! entry. The state has tenants, buckets, objects, the cluster map and its placement groups.
+//! A few metadata servers keep one replicated log. The crate [`state`] applies the log entry by entry, as a pure function of state
+//! and entry. The state has tenants, buckets, objects, the cluster map and its placement groups.
 //!
-//! | module | holds |
+//! | module, from the top | holds |
 //! | --- | --- |
-//! | [`state`] | the data, and the commands that change it |
-//! | [`raft`] | consensus among the servers |
 //! | [`server`] | the service for clients and nodes, and the leader's loops |
+//! | [`leader`] | the leader's jobs: repair, drain, rebalance, scrub, recoding, deletion, restore |
+//! | [`planning`] | forecasts of space, and of the effect of failures |
 //! | [`health`] | failure detection |
-//! | [`heal`] | the leader's decisions about repairs and moves |
-//! | [`planning`] | plans, progress and forecasts of tasks |
+//! | [`raft`] | consensus among the servers |
+//! | [`state`] | the data, and the commands that change it |
 //!
 //! Only [`raft`] and [`server`] wait or read a clock. The other modules are plain functions and structs.
 

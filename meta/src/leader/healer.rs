@@ -1,25 +1,14 @@
-//! The repairs and moves that need a decision.
+//! Gives the jobs that move slots their turns.
 //!
-//! Extents to fill, slots to rebuild and shards to drop need no decision: nodes read them from the tables
-//! ([`assign_work`](state::map::work::assign::assign_work)). The healer decides about moves:
-//!
-//! - Slots on disks that stay away move to other disks ([`replace`]).
-//! - Slots leave drained and failed disks ([`drain`]).
-//! - Slots that miss shards for which their disk has no room leave the disk ([`relieve`]).
-//! - Groups that were formed below their policy return to legal places, one slot at a time, once there are such places.
-//! - Slots move until groups are well spread and disks equally full ([`rebalance`]).
-//!
-//! It also finds tasks that are finished and disks that are unreliable ([`judge`]), ends [`maintenance`], and
-//! adds groups as the cluster grows ([`grow`]). Each round is bounded. It uses the state and
-//! the leader's knowledge of disks ([`DiskConditions`]), and continues where the previous round ended. A leader that has lost this
-//! position begins again, without harm.
+//! Disks and links can carry only so many moves, and a lost slot matters more than a full disk. So the jobs take the moves of a
+//! round in the order of their urgency: repair, drain, and rebalance last. Each round is bounded, and continues where the previous
+//! one ended. A leader that has lost this position begins again, without harm.
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
 
 use env::{KvRead, StorageError};
-use placement::{Group, Health, Slot};
-use proto::{DiskId, GroupId, Timestamp, wire};
+use placement::{Health, Slot};
+use proto::{DiskId, Timestamp, wire};
 use state::MetaState;
 use wire::command::Action;
 
@@ -28,6 +17,7 @@ use crate::leader::growth::Grower;
 use crate::leader::maintenance::Deadlines;
 use crate::leader::rebalance::step::Rebalancer;
 use crate::leader::repair::failing;
+use crate::leader::repair::policy::Legalizer;
 use crate::leader::repair::relieve::Reliever;
 use crate::leader::repair::step::Replacer;
 use crate::leader::round::{DiskConditions, Round};
@@ -35,8 +25,6 @@ use crate::leader::tasks::end;
 
 /// Most moves of one round.
 const MOVES_MAX: usize = 16;
-/// Most groups that one round checks.
-const GROUPS_MAX: usize = 256;
 /// Most slots that are reconstructed at a time in the whole cluster, and most slots that are copied at a time off disks that
 /// still have them. Copies take long, so lost slots do not wait for them.
 const UNDER_WAY_MAX: usize = 256;
@@ -44,12 +32,12 @@ const UNDER_WAY_MAX: usize = 256;
 /// The healer of a leader. It remembers where the last round ended.
 #[derive(Clone, Debug, Default)]
 pub struct Healer {
-    after: Option<GroupId>,
     replacer: Replacer,
     drainer: Drainer,
     grower: Grower,
     deadlines: Deadlines,
     reliever: Reliever,
+    legalizer: Legalizer,
     rebalancer: Rebalancer,
 }
 
@@ -73,17 +61,20 @@ impl Healer {
         conditions: &DiskConditions,
     ) -> Result<Vec<Action>, StorageError> {
         let mut actions = Vec::new();
+        // Rows expire only in commands, so an idle cluster needs one for that.
         if state.has_expired_commands(now)
             || state.has_expired_uploads(now)
             || state.has_extensions_to_record(now)
         {
             actions.push(Action::Tick(wire::Tick {}));
         }
-        actions.extend(end::verdicts(state, now, conditions));
-        actions.extend(
-            self.deadlines.passed(state, now, conditions.at).into_iter().map(Action::ExpireMaintenance),
-        );
+        actions.extend(end::of_finished_tasks(state));
+        actions.extend(failing::leftovers_of_retired_disks(state));
+        actions.extend(failing::failing(state, now, conditions).map(Action::FailDisk));
+        let passed = self.deadlines.passed(state, now, conditions.at);
+        actions.extend(passed.into_iter().map(Action::ExpireMaintenance));
         let growth = self.grower.next(state, conditions.at, conditions.settled_after);
+
         let mut conditions = failing::with_given_up(state, conditions);
         conditions.fills.closed.extend(&conditions.unheard);
         let conditions = &conditions;
@@ -91,40 +82,21 @@ impl Healer {
         let mut round =
             Round { state, kv, conditions, layout: None, moves: Vec::new(), limit: budget.repairs };
         self.replacer.next(&mut round)?;
+
+        // The other jobs copy slots that are not lost. They share what the repairs have left.
         round.limit = MOVES_MAX.min(round.moves.len().saturating_add(budget.copies));
         if round.left() > 0 {
-            self.copies(&mut round)?;
+            self.drainer.next(&mut round)?;
+            self.reliever.next(&mut round)?;
+            self.legalizer.next(&mut round)?;
         }
+        // New groups change the balance, so a rebalance waits until the profiles have grown.
         let end = if growth.is_empty() { self.rebalancer.next(&mut round)? } else { None };
+
         actions.extend(growth.into_iter().map(Action::GrowProfile));
         actions.extend(round.moves.into_iter().map(Action::MoveSlot));
         actions.extend(end.map(Action::EndTask));
         Ok(actions)
-    }
-
-    /// Adds moves of slots that are not lost.
-    fn copies(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
-        self.drainer.next(round)?;
-        self.reliever.next(round)?;
-        for group in self.to_check(round.state) {
-            if round.left() == 0 {
-                break;
-            }
-            self.after = Some(group.id);
-            if !round.has_move(group.id) {
-                round.legalize(group)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Groups below policy: those behind the last checked one, then those before it.
-    fn to_check<'a>(&self, state: &'a MetaState) -> Vec<&'a Group> {
-        let below = state.groups_below_policy();
-        let behind = self.after.map_or(Bound::Unbounded, Bound::Excluded);
-        let before = self.after.map_or(Bound::Excluded(GroupId(0)), Bound::Included);
-        let ids = below.range((behind, Bound::Unbounded)).chain(below.range((Bound::Unbounded, before)));
-        ids.take(GROUPS_MAX).filter_map(|id| state.map().groups().get(id)).collect()
     }
 }
 

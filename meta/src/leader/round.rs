@@ -7,9 +7,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use env::{KvRead, Monotonic, StorageError};
-use placement::{Cause, Fills, Group, Health, Layout, Legalize, Move, SlotState, legalize};
+use placement::{Cause, Fills, Group, Layout, Move};
 use proto::{DiskId, GroupId, SlotIndex, wire};
-use state::map::work::assign::can_be_made;
 use state::{MetaState, leftover_disks};
 
 use crate::planning::capacity::layout;
@@ -72,19 +71,6 @@ impl<'a> Round<'a> {
         let found = self.layout().relocate(group.id, slot, &barred, cause);
         self.moves.extend(found.map(|to| move_slot(group, to)));
         Ok(found.map(|to| to.to))
-    }
-
-    /// Plans the move that brings a group closer to its policy, if one can be made now.
-    pub(super) fn legalize(&mut self, group: &Group) -> Result<(), StorageError> {
-        let map = self.state.map();
-        if group.slots.iter().all(|slot| slot.state == SlotState::Whole)
-            && let Legalize::Move(Move { slot, from, .. }) = legalize(map, group)
-            // Nothing can be copied from a disk that is down.
-            && (map.disk_health(from) != Health::Down || can_be_made(self.state, self.kv, group)?)
-        {
-            self.relocate(group, slot, Cause::Policy)?;
-        }
-        Ok(())
     }
 }
 

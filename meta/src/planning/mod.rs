@@ -1,4 +1,4 @@
-//! Plans, progress and forecasts of long-running work. Nothing here changes the state.
+//! Forecasts: the room on disks and metadata volumes, and the effect of failures. Nothing here changes the state.
 
 pub mod capacity;
 pub mod demand;

@@ -1,15 +1,17 @@
 //! A metadata server: its start and end, and how others reach it.
 //!
-//! [`dispatch`] passes each call on. [`changes`] has the calls that go through the log, [`queries`] those that are answered from
-//! the state, [`operations`] those about the servers themselves, [`tasks`] those about long-running tasks, and [`upgrade`] those
-//! about versions. [`leading`] is the work that the leader does on its own, and [`moved`] keeps the addresses of members right.
-//! [`attestations`] collects the signatures that time and early purges need, and [`access`] has revocations, capability
-//! tokens and reports of calls. [`backups`] serves backups, and [`observer`] the metrics and the status page. [`status`] joins
-//! the state with the reports of nodes, [`deleting`] empties deleted buckets, and [`follower`] answers reads on followers.
-//! [`completions`] corrects the salts of encrypted uploads below level 3, and [`ledgers`] adds the free space to ledgers.
-//! [`probes`] checks the nodes for which a put waits, and [`space`] keeps the volumes from filling up. [`preview`] applies a
-//! command to a copy of the state before its turn, and [`recoding`] runs the jobs of recodings. [`fairness`] gives listings
-//! their turns and sums the load of tenants, and [`silent_puts`] aborts the uploads of puts that have gone.
+//! | modules | subject |
+//! | --- | --- |
+//! | [`dispatch`], [`service`] | passes each call on; the state that all calls share |
+//! | [`changes`], [`queries`], [`follower`] | calls that go through the log, and those that are answered from the state |
+//! | [`operations`], [`upgrade`], [`moved`], [`backups`] | the servers themselves: members, versions, addresses, backups |
+//! | [`tasks`], [`jobs`] | the requests about long-running tasks, and the loops that drive the leader's jobs |
+//! | [`attestations`], [`access`] | signatures for time and early purges; revocations, tokens and reports of calls |
+//! | [`status`], [`observer`], [`ledgers`] | the state together with the reports of nodes; metrics and the status page |
+//! | [`probes`] | checks the nodes for which a put waits |
+//! | [`space`], [`fairness`] | keeps the volumes from filling up; gives tenants their turns |
+//! | [`preview`] | applies a command to a copy of the state before its turn |
+//! | [`completions`], [`silent_puts`] | corrects the salts of uploads below level 3; aborts the uploads of puts that have gone |
 
 mod access;
 mod attestations;

@@ -7,11 +7,11 @@ use proto::wire::outcome::Outcome;
 use proto::wire::{self, TaskKind};
 use proto::{DiskId, ErrorCode, Failure};
 use state::MetaState;
-use state::features::deletion;
 use state::map::tasks::begin::ExistingTask;
 
 use super::changes::Sender;
 use super::service::{ServerState, failed};
+use crate::leader::deletion;
 use crate::leader::tasks::plan::plan;
 use crate::planning::capacity::shortage_for_domain;
 use crate::planning::whatif::what_if;
@@ -80,13 +80,13 @@ impl<E: DaemonEnv> ServerState<E> {
         begin: wire::BeginTask,
         sender: &Sender,
     ) -> Result<wire::BeginTaskReply, Failure> {
-        let found = self.read_local(|state| deletion::plan_deletion(state, &begin));
+        let plan = self.read_local(|state| deletion::plan::plan(state, &begin));
+        if begin.dry_run {
+            return Ok(wire::BeginTaskReply { task: None, plan: Some(plan.map_err(failed)?) });
+        }
         // A deletion that will be refused is proposed, too, so that the audit records it.
-        let task = if begin.dry_run { None } else { Some(self.task_of(begin, sender).await?) };
-        let (_, slots, bytes) =
-            if task.is_some() { found.unwrap_or_default() } else { found.map_err(failed)? };
-        let plan = Some(wire::TaskPlan { slots, bytes, ..Default::default() });
-        Ok(wire::BeginTaskReply { task, plan })
+        let task = self.task_of(begin, sender).await?;
+        Ok(wire::BeginTaskReply { task: Some(task), plan: Some(plan.unwrap_or_default()) })
     }
 
     pub(super) async fn list_tasks(&self) -> Result<wire::ListTasksReply, Failure> {

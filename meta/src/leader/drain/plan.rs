@@ -23,16 +23,17 @@ pub(crate) fn plan_leave(
         let (fullest_disk, fullest_permille) = to_numbers(after.fullest());
         return (wire::TaskPlan { fullest_disk, fullest_permille, ..plan }, None);
     };
+    // The operator may prefer to cancel another drain, so say whether that would help.
     let mut others =
         state.tasks().active().filter(|task| task.disks().iter().any(|disk| !disks.contains(disk)));
     if let Some(first) = others.next()
         && layout(state, fills).drain(disks).obstacle.is_none()
     {
-        let more = Some(others.count())
-            .filter(|more| *more > 0)
-            .map(|more| format!(" and {more} more"))
-            .unwrap_or_default();
-        failure.message += &format!("; the room would be enough without {}{more}", first);
+        let more = match others.count() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        failure.message += &format!("; the room would be enough without {first}{more}");
     }
     (wire::TaskPlan { shortage: failure.message.clone(), ..plan }, Some(failure))
 }

@@ -3,7 +3,7 @@
 //! The state has these disks: they are the disks of running tasks. Failed disks come first. Of the slots that are checked, those
 //! whose groups have the least tolerance come first. A slot is copied from its disk, which is read and written until the new slot
 //! is whole. A slot that is still rebuilding on the disk is completed there first. Disks that are not up give no slots now: they
-//! return, or they are out and [`replace`](crate::leader::repair::step) moves their slots. Only a few slots leave one disk at a time, so that
+//! return, or they are out and the [repair](crate::leader::repair) moves their slots. Only a few slots leave one disk at a time, so that
 //! it can still serve clients. All disks are emptied at the same time.
 //!
 //! Each slot goes to the disk that the plan of the drain has chosen. If that disk has no room by then, the slot goes elsewhere.
@@ -66,6 +66,7 @@ impl Drainer {
         let (failed, draining): (BTreeSet<DiskId>, BTreeSet<DiskId>) =
             up.partition(|disk| map.disk_duty(*disk).is_given_up());
         let all = &failed | &draining;
+        // A plan needs the space of all disks, and a new leader does not know it at once.
         if all != self.planned && round.conditions.unheard.is_empty() {
             let moves = round.layout().clone().drain(&all).moves;
             self.targets =
@@ -86,7 +87,9 @@ impl Cursor {
     ) -> Result<(), StorageError> {
         let state = round.state;
         self.after.retain(|disk, _| disks.contains(disk));
-        let (mut candidates, mut leaves) = (Vec::new(), BTreeMap::new());
+        let mut candidates = Vec::new();
+        // The number of slots that are leaving each disk.
+        let mut leaves = BTreeMap::new();
         let quota = (SLOTS_MAX / disks.len().max(1)).clamp(*SLOTS_PER_DISK.start(), *SLOTS_PER_DISK.end());
         for disk in disks {
             let under_way = leaving(state, *disk);
@@ -98,7 +101,9 @@ impl Cursor {
         let last: BTreeMap<DiskId, GroupId> =
             candidates.iter().map(|candidate| (candidate.disk, candidate.group.id)).collect();
         candidates.sort_by_key(|candidate| (candidate.tolerated, candidate.group.id, candidate.slot));
-        let (mut moved, mut tries) = (BTreeSet::new(), 0);
+
+        let mut moved = BTreeSet::new();
+        let mut tries = 0;
         let tried = std::mem::take(&mut self.tried);
         for (place, Candidate { disk, group, slot, .. }) in candidates.into_iter().enumerate().skip(tried) {
             if round.left() == 0 {
@@ -106,6 +111,7 @@ impl Cursor {
             }
             if tries >= TRIES_MAX {
                 if moved.is_empty() {
+                    // The next round sees the same candidates, and goes on behind these.
                     self.tried = place;
                     return Ok(());
                 }
@@ -116,7 +122,8 @@ impl Cursor {
                 continue;
             }
             tries += 1;
-            if round.relocate(group, slot, Cause::Drain(targets.get(&(group.id, slot)).copied()))?.is_some() {
+            let planned = targets.get(&(group.id, slot)).copied();
+            if round.relocate(group, slot, Cause::Drain(planned))?.is_some() {
                 moved.insert(disk);
                 *leaves += 1;
             }

@@ -1,8 +1,10 @@
-//! Carries out a rebalance.
+//! Chooses the next moves of a rebalance, and ends it.
 //!
-//! The leader keeps the plan in memory. It plans again when the plan is done or stands still, and when disks come or go. The task
-//! ends when a plan has no moves. If some disks stay away from the mean, the task's reason says why. Groups with a slot on a disk
-//! that is not up do not move. The task waits for them, but not for ever.
+//! A plan is right only for a while, because clients write and disks come and go. So the leader keeps its plan in memory, and makes
+//! a new one when the old one is done, stands still, or has other disks. The task ends when a plan has no moves. If some disks stay
+//! away from the mean, the task's reason says why.
+//!
+//! Groups with a slot on a disk that is not up do not move. The task waits for them, but not for ever.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -32,13 +34,17 @@ const PLANS_MAX: u32 = 3;
 /// The rebalance of a leader.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rebalancer {
-    task: u32,
+    /// The task to which the other fields belong.
+    task: Option<TaskId>,
+    /// The moves of the plan that have not begun.
     schedule: Schedule,
     /// The number of moves with which the schedule began.
     moves_planned: usize,
     /// The disks that were usable for the plan.
     usable: Vec<DiskId>,
+    /// Why the plan leaves some disks away from the mean.
     stuck: Option<Stuck>,
+    /// The plans that were completed, or had no effect.
     plans_done: u32,
     /// The time of the plan, or of its last move.
     active_at: Monotonic,
@@ -49,34 +55,50 @@ impl Rebalancer {
     /// Begins the next moves of the running rebalance, or returns its end.
     pub(crate) fn next(&mut self, round: &mut Round<'_>) -> Result<Option<wire::EndTask>, StorageError> {
         let Round { state, conditions, .. } = *round;
-        let task = running(state);
-        let id = task.map_or(0, |task| task.id.0);
-        if id != self.task {
-            *self = Self { task: id, ..Self::default() };
-        }
-        let under_way = state.work().moving(TaskId(id));
-        let Some(task) = task.filter(|_| round.left() > 0 && under_way < UNDER_WAY_MAX) else {
+        let Some(task) = running(state) else {
+            *self = Self::default();
             return Ok(None);
         };
-        self.update_plan(round, under_way == 0);
-        let (moves, away) = next_moves(round, &mut self.schedule)?;
+        if self.task != Some(task.id) {
+            *self = Self { task: Some(task.id), ..Self::default() };
+        }
+        let under_way = state.work().moving(task.id);
+        if round.left() == 0 || under_way >= UNDER_WAY_MAX {
+            return Ok(None);
+        }
+
+        self.update_plan(round, under_way);
+        let (moves, absent_disk) = next_moves(round, &mut self.schedule)?;
         if !moves.is_empty() || under_way > 0 {
             self.idle_since = None;
             self.active_at = conditions.at;
-            self.plans_done += u32::from(!moves.is_empty() && self.schedule.0.is_empty());
+            if !moves.is_empty() && self.schedule.0.is_empty() {
+                self.plans_done += 1;
+            }
             round.moves.extend(moves.iter().filter_map(|planned| move_of(state, task, planned)));
             return Ok(None);
         }
+
         let idle = conditions.at.since(*self.idle_since.get_or_insert(conditions.at));
-        // Slots that are rebuilding may need a move later.
-        let is_done = self.schedule.0.is_empty()
-            && round.moves.is_empty()
-            && state.slots_rebuilding() == 0
-            && conditions.unheard.is_empty();
-        if !is_done && idle < IDLE_MAX {
+        if !self.is_done(round) && idle < IDLE_MAX {
             return Ok(None);
         }
-        let reason = match (away, self.schedule.0.len()) {
+        let reason = self.last_remark(state, absent_disk);
+        Ok(Some(wire::EndTask { id: task.id.0, state: TaskState::Done.into(), reason }))
+    }
+
+    /// Whether no move is left, and none can come. The moves of other jobs, and disks that have not reported, may still change the
+    /// balance.
+    fn is_done(&self, round: &Round<'_>) -> bool {
+        self.schedule.0.is_empty()
+            && round.moves.is_empty()
+            && round.state.slots_rebuilding() == 0
+            && round.conditions.unheard.is_empty()
+    }
+
+    /// Why the task has missed its goal. Empty if it has not.
+    fn last_remark(&self, state: &MetaState, absent_disk: Option<DiskId>) -> String {
+        match (absent_disk, self.schedule.0.len()) {
             (Some(disk), _) => format!(
                 "disk {disk} is {}, and groups with a slot on such a disk do not move: rebalance again when all disks are up",
                 state.map().disk_health(disk)
@@ -85,35 +107,43 @@ impl Rebalancer {
             (None, left) => format!(
                 "{left} moves could not begin, since their disks are too full or busy: see `clusterctl health`, and rebalance again"
             ),
-        };
-        Ok(Some(wire::EndTask { id, state: TaskState::Done.into(), reason }))
+        }
     }
 
-    fn update_plan(&mut self, round: &mut Round<'_>, is_idle: bool) {
+    /// Makes a new plan, if the present one is outdated.
+    fn update_plan(&mut self, round: &mut Round<'_>, under_way: u64) {
         let Round { state, conditions, .. } = *round;
         let usable = state.map().disks().values().filter(|disk| state.map().is_usable(disk));
         let usable = Vec::from_iter(usable.map(|disk| disk.id));
-        let is_old = conditions.at.since(self.active_at) >= REPLAN_AFTER;
-        let left = self.schedule.0.len();
-        let is_spent = self.plans_done < PLANS_MAX && (is_old || left == 0 && state.slots_rebuilding() == 0);
-        if (usable != self.usable || is_idle && is_spent)
-            && usable.iter().all(|disk| !conditions.unheard.contains(disk))
-        {
-            let plan = round.layout().clone().rebalance();
-            // If a plan stands still halfway, the next plan may only take its moves back.
-            let was_in_vain = usable == self.usable
-                && (1..self.moves_planned).contains(&left)
-                && plan.moves.len() >= self.moves_planned;
-            *self = Self {
-                plans_done: self.plans_done + u32::from(was_in_vain),
-                moves_planned: plan.moves.len(),
-                schedule: Schedule(plan.moves),
-                usable,
-                stuck: plan.stuck,
-                active_at: conditions.at,
-                ..*self
-            };
+        let has_other_disks = usable != self.usable;
+        if !has_other_disks && !self.is_used_up(round, under_way) {
+            return;
         }
+        // A disk that has not reported to this leader would look empty.
+        if usable.iter().any(|disk| conditions.unheard.contains(disk)) {
+            return;
+        }
+        let plan = round.layout().clone().rebalance();
+        // If a plan stands still halfway, the next plan may only take its moves back. Such plans count, so that the task ends.
+        let stopped_halfway = (1..self.moves_planned).contains(&self.schedule.0.len());
+        if !has_other_disks && stopped_halfway && plan.moves.len() >= self.moves_planned {
+            self.plans_done += 1;
+        }
+        self.moves_planned = plan.moves.len();
+        self.schedule = Schedule(plan.moves);
+        self.usable = usable;
+        self.stuck = plan.stuck;
+        self.active_at = conditions.at;
+    }
+
+    /// Whether the plan has nothing more to give, and the task may still have another one.
+    fn is_used_up(&self, round: &Round<'_>, under_way: u64) -> bool {
+        if under_way > 0 || self.plans_done >= PLANS_MAX {
+            return false;
+        }
+        let is_carried_out = self.schedule.0.is_empty() && round.state.slots_rebuilding() == 0;
+        let stands_still = round.conditions.at.since(self.active_at) >= REPLAN_AFTER;
+        is_carried_out || stands_still
     }
 }
 
@@ -133,6 +163,7 @@ fn next_moves(
 ) -> Result<(Vec<PlannedMove>, Option<DiskId>), StorageError> {
     let Round { state, kv, .. } = *round;
     let moved = BTreeSet::from_iter(round.moves.iter().map(|to| GroupId(to.group)));
+    // The schedule asks through a shared closure, which can return only yes or no. Its other findings come out through these cells.
     let failed = RefCell::new(None);
     let away = Cell::new(None);
     let is_free = |group: &Group| {
@@ -140,13 +171,16 @@ fn next_moves(
             failed.replace(Some(error));
             BTreeSet::new()
         });
-        away.set(
-            away.get().or_else(|| group.disks().find(|disk| state.map().disk_health(*disk) != Health::Up)),
-        );
+        if away.get().is_none() {
+            away.set(group.disks().find(|disk| state.map().disk_health(*disk) != Health::Up));
+        }
         // A disk that answers will soon drop the shards that it keeps. A disk that does not answer gets no slot anyway.
         !moved.contains(&group.id) && kept.iter().all(|disk| state.map().disk_health(*disk) == Health::Down)
     };
     let limits = MoveLimits { moves: round.left(), per_disk: PER_DISK, is_free: &is_free };
     let moves = schedule.next(round.layout(), limits);
-    failed.take().map_or(Ok((moves, away.get())), Err)
+    match failed.take() {
+        Some(error) => Err(error),
+        None => Ok((moves, away.get())),
+    }
 }

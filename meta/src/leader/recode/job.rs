@@ -6,6 +6,7 @@ use env::Rng;
 use placement::{AdminState, Avoid, Fills, Group, Health, Node, Profile, pick_for_write, to_placement};
 use proto::limits::{GRANT_MS, RECODE_PERCENT, extent_bytes_max};
 use proto::{DiskId, GroupId, NodeId, wire};
+use state::MetaState;
 use state::features::recode;
 
 use super::Round;
@@ -52,14 +53,7 @@ impl Job {
     ) -> Result<Self, Wait> {
         let map = round.state.map();
         let nodes = choose_nodes(round, running)?;
-        let mut rebuilding = round
-            .state
-            .work()
-            .all_rebuilds()
-            .filter_map(|(disk, group)| map.groups().get(&group)?.slot_on(disk));
-        if rebuilding
-            .any(|(_, slot)| slot.source().is_none_or(|source| map.disk_health(source) == Health::Down))
-        {
+        if has_lost_slots(round.state) {
             return Err(Wait::Repair("lost slots are repaired first".to_owned()));
         }
         if round.is_metadata_short {
@@ -95,6 +89,14 @@ impl Job {
     }
 }
 
+/// Whether any slot is being reconstructed, and not only copied from a disk that still has it.
+fn has_lost_slots(state: &MetaState) -> bool {
+    let map = state.map();
+    let mut rebuilding =
+        state.work().all_rebuilds().filter_map(|(disk, group)| map.groups().get(&group)?.slot_on(disk));
+    rebuilding.any(|(_, slot)| slot.source().is_none_or(|source| map.disk_health(source) == Health::Down))
+}
+
 /// The lengths of the successors of an extent. Clients read only extents that fit into the whole stripes of a GiB, so a full extent
 /// of 4 + 2 is too long for 14 + 4. Its halves fit every code.
 fn split(length: u64, stripe_bytes: u64, stripes_max: u64) -> Vec<u64> {
@@ -106,6 +108,7 @@ fn split(length: u64, stripe_bytes: u64, stripes_max: u64) -> Vec<u64> {
     vec![first, length - first]
 }
 
+/// The two nodes with the fewest jobs. A lot breaks ties, so that all nodes take part.
 fn choose_nodes(round: &Round<'_, impl Rng>, running: &[Job]) -> Result<[(NodeId, String); 2], Wait> {
     let map = round.state.map();
     let serves = |node: &&Node| {
@@ -123,6 +126,7 @@ fn choose_nodes(round: &Round<'_, impl Rng>, running: &[Job]) -> Result<[(NodeId
     }
 }
 
+/// A whole group of the profile whose disks have room for this job, and for those that run.
 fn choose_group<'a>(
     round: &Round<'a, impl Rng>,
     profile: &Profile,
@@ -147,14 +151,14 @@ fn choose_group<'a>(
             .min_by_key(|group| group.disks().map(coming).sum::<u64>())
     };
     let full = state.map().disks().keys().copied().filter(lacks_room).collect();
-    choose(Avoid { disks: full, ..Avoid::default() }).ok_or_else(|| match choose(Avoid::default()) {
-        Some(_) => Wait::Room(format!(
-            "the disks of profile {} have reported no room below {percent} %",
-            profile.name()
-        )),
-        None => {
-            Wait::Repair(format!("no group of profile {} is whole: see `clusterctl health`", profile.name()))
-        }
+    if let Some(group) = choose(Avoid { disks: full, ..Avoid::default() }) {
+        return Ok(group);
+    }
+    // A second search, which ignores the room, tells which obstacle to report.
+    let name = profile.name();
+    Err(match choose(Avoid::default()) {
+        Some(_) => Wait::Room(format!("the disks of profile {name} have reported no room below {percent} %")),
+        None => Wait::Repair(format!("no group of profile {name} is whole: see `clusterctl health`")),
     })
 }
 

@@ -1,9 +1,16 @@
-//! The leader's part in recodings: it finds the extents, gives them to nodes in *jobs*, releases old extents, and ends the tasks.
+//! Recoding: stored data gets another erasure code. The leader finds the extents, gives them to nodes in *jobs*, releases old
+//! extents, and ends the tasks. [`state::features::recode`] has the rules, and `server/jobs/recoding.rs` calls the nodes.
 //!
-//! Nothing here is replicated. A task works in *passes* over its data, until a pass finds nothing. A new leader begins a new pass,
-//! and the extents of unfinished jobs are orphans. Memory grows with the groups and the nodes, and not with the data.
+//! Clients keep writing and copying meanwhile, so one look at the data is not enough. A task works in *passes* over its data, until
+//! a pass finds nothing. Nothing here is replicated: a new leader begins a new pass, and the extents of unfinished jobs are orphans.
+//! Memory grows with the groups and the nodes, and not with the data.
 //!
-//! This module only decides. `server/recoding.rs` calls the nodes, and [`state::features::recode`] has the rules.
+//! | part | where |
+//! | --- | --- |
+//! | plan | [`plan()`] |
+//! | step | `walk` visits the extents, `pass` makes batches of them, and `job` chooses their group and nodes. `releases` ends old extents |
+//! | progress | each swap counts its extents in the task |
+//! | obstacle | [`Decisions::waits`] |
 
 pub(crate) mod job;
 mod pass;
@@ -17,7 +24,9 @@ use env::{KvRead, Monotonic, Rng};
 use placement::Fills;
 use proto::wire::command::Action;
 use proto::{CommandId, Timestamp, wire};
-use state::features::{profile_changes, recode};
+use state::features::profile_changes;
+use state::features::recode::{self, Conversion};
+use state::map::tasks::Task;
 use state::{MetaState, Result};
 
 use crate::options::JobLimits;
@@ -93,56 +102,63 @@ impl Recoder {
         );
         self.tasks.retain(|id, _| tasks.iter().any(|(task, _)| task.id.0 == *id));
         for (task, conversion) in tasks {
-            let switches = recode::buckets_to_switch(state, conversion)
-                .filter(|(tenant, bucket)| profile_changes::may_switch(state, tenant, bucket, conversion.to));
-            decisions.commands.extend(switches.take(SWITCHES_MAX).map(|(tenant, bucket)| {
-                Action::SetBucketProfile(wire::SetBucketProfile {
-                    tenant: tenant.to_owned(),
-                    bucket: bucket.to_owned(),
-                    profile: state.profile_name(conversion.to),
-                    command_id: CommandId::new(round.wall, round.rng.u128()).to_wire(),
-                })
-            }));
-            let passes = self.tasks.entry(task.id.0).or_default();
-            passes.set_limit(task.limit_bytes_per_s, round.now);
-            let mut wait = None;
-            while let Some(batch) = passes.next_batch(round, conversion, &mut decisions.has_more)? {
-                match Job::place(round, task.id.0, &batch, &self.running) {
-                    Ok(job) => {
-                        passes.charge(job.bytes(), round.now);
-                        self.running.push(job.clone());
-                        decisions.jobs.push(job);
-                    }
-                    Err(reason) => {
-                        passes.put_back(batch.extents);
-                        wait = Some(reason);
-                        break;
-                    }
-                }
-            }
-            if self.running.iter().any(|job| job.call.task == task.id.0) {
-                continue;
-            }
-            passes.finish(round, conversion);
-            if let Some(reason) = passes.result().filter(|_| recode::may_end_recode(state, task)) {
-                let state = wire::TaskState::Done.into();
-                decisions.commands.push(Action::EndTask(wire::EndTask { id: task.id.0, state, reason }));
-            }
-            let of_release = self.releases.obstacle(task);
-            let reason = match wait {
-                Some(Wait::Turn) => None,
-                Some(Wait::Room(reason)) => {
-                    Some(of_release.map_or_else(|| reason.clone(), |old| format!("{reason}; {old}")))
-                }
-                Some(Wait::Repair(reason)) => Some(reason),
-                None if passes.has_found_nothing() => {
-                    of_release.or_else(|| recode::writer_of(state, conversion))
-                }
-                None => passes.problem(),
-            };
-            decisions.waits.extend(reason.map(|reason| (task.id.0, reason)));
+            decisions.commands.extend(switches(round, conversion));
+            self.advance(round, task, conversion, &mut decisions)?;
         }
         Ok(decisions)
+    }
+
+    /// Begins as many jobs of one task as can run now. A task without any job may end, or has a reason to wait.
+    fn advance(
+        &mut self,
+        round: &Round<'_, impl Rng>,
+        task: &Task,
+        conversion: Conversion,
+        decisions: &mut Decisions,
+    ) -> Result<()> {
+        let id = task.id.0;
+        let passes = self.tasks.entry(id).or_default();
+        passes.set_limit(task.limit_bytes_per_s, round.now);
+        let mut wait = None;
+        while let Some(batch) = passes.next_batch(round, conversion, &mut decisions.has_more)? {
+            match Job::place(round, id, &batch, &self.running) {
+                Ok(job) => {
+                    passes.charge(job.bytes(), round.now);
+                    self.running.push(job.clone());
+                    decisions.jobs.push(job);
+                }
+                Err(reason) => {
+                    passes.put_back(batch.extents);
+                    wait = Some(reason);
+                    break;
+                }
+            }
+        }
+        if self.running.iter().any(|job| job.call.task == id) {
+            return Ok(());
+        }
+
+        passes.finish(round, conversion);
+        if let Some(reason) = passes.result()
+            && recode::may_end_recode(round.state, task)
+        {
+            let end = wire::EndTask { id, state: wire::TaskState::Done.into(), reason };
+            decisions.commands.push(Action::EndTask(end));
+        }
+        let reason = match (wait, self.releases.obstacle(task)) {
+            (Some(Wait::Turn), _) => None,
+            // The old extents take the room that is missing, so operators should learn why they stay.
+            (Some(Wait::Room(reason)), Some(of_release)) => Some(format!("{reason}; {of_release}")),
+            (Some(Wait::Room(reason) | Wait::Repair(reason)), _) => Some(reason),
+            (None, of_release) if passes.has_found_nothing() => {
+                of_release.or_else(|| recode::writer_of(round.state, conversion))
+            }
+            (None, _) => passes.problem(),
+        };
+        if let Some(reason) = reason {
+            decisions.waits.insert(id, reason);
+        }
+        Ok(())
     }
 
     /// Takes the result of a job: the number of its extents that are swapped, and the problem of the next one.
@@ -161,4 +177,23 @@ impl Recoder {
             );
         }
     }
+}
+
+/// The commands that give buckets the new profile. Without them, new puts would add work for ever.
+fn switches(round: &Round<'_, impl Rng>, conversion: Conversion) -> Vec<Action> {
+    let mut commands = Vec::new();
+    for (tenant, bucket) in recode::buckets_to_switch(round.state, conversion) {
+        if commands.len() == SWITCHES_MAX {
+            break;
+        }
+        if profile_changes::may_switch(round.state, tenant, bucket, conversion.to) {
+            commands.push(Action::SetBucketProfile(wire::SetBucketProfile {
+                tenant: tenant.to_owned(),
+                bucket: bucket.to_owned(),
+                profile: round.state.profile_name(conversion.to),
+                command_id: CommandId::new(round.wall, round.rng.u128()).to_wire(),
+            }));
+        }
+    }
+    commands
 }

@@ -75,7 +75,10 @@ impl Passes {
         conversion: Conversion,
         has_more: &mut bool,
     ) -> Result<Option<Batch>> {
-        if round.now < self.next_job_at || self.walk.is_none() && !self.begin(round, conversion) {
+        if round.now < self.next_job_at {
+            return Ok(None);
+        }
+        if self.walk.is_none() && !self.begin(round, conversion) {
             return Ok(None);
         }
         let mut batch: Option<Batch> = None;
@@ -84,26 +87,27 @@ impl Passes {
         let mut steps = 0;
         let count_max = round.limits.extents_max;
         // A job runs at full speed, so it gets only the bytes that the limit allows for a second.
-        let bytes_max = Some(self.limit_bytes_per_s)
-            .filter(|limit| *limit > 0)
-            .unwrap_or(u64::MAX)
-            .min(round.limits.bytes_max);
+        let bytes_max = match self.limit_bytes_per_s {
+            0 => round.limits.bytes_max,
+            limit => limit.min(round.limits.bytes_max),
+        };
         while bytes < bytes_max
             && of_other_profile.len() < count_max
             && batch.as_ref().is_none_or(|it| it.extents.len() < count_max)
         {
             let Some(extent) = self.waiting.pop_front() else {
                 steps += 1;
-                *has_more |= steps > STEPS_MAX;
-                let Some(walk) = self.walk.as_mut().filter(|walk| !walk.is_done() && steps <= STEPS_MAX)
-                else {
+                if steps > STEPS_MAX {
+                    *has_more = true;
                     break;
-                };
+                }
+                let Some(walk) = self.walk.as_mut().filter(|walk| !walk.is_done()) else { break };
                 self.waiting.extend(walk.step(round.state, round.kv, count_max)?);
                 continue;
             };
             let Some(profile) = self.judge(round, conversion, &extent)? else { continue };
             let batch = batch.get_or_insert(Batch { extents: Vec::new(), profile });
+            // Small extents get the companion of the new profile, and a job writes to one group only.
             if batch.profile != profile {
                 of_other_profile.push(extent);
             } else if !batch.extents.contains(&extent) {
@@ -121,8 +125,13 @@ impl Passes {
         if let Some(last) = &mut self.last {
             // A new bucket may have got the old profile.
             last.is_final &= is_final;
-            let is_last_check = is_final && !last.has_work;
-            if is_last_check && last.is_final || !is_last_check && round.now < self.next_pass_at {
+            let is_due = if is_final && !last.has_work {
+                // Nobody can write with the old profile any more. One pass that began after that proves that nothing is left.
+                !last.is_final
+            } else {
+                round.now >= self.next_pass_at
+            };
+            if !is_due {
                 return false;
             }
         }
@@ -140,12 +149,12 @@ impl Passes {
     ) -> Result<Option<ProfileId>> {
         let Round { state, kv, .. } = *round;
         let key = key_of(extent)?;
-        let found = state.map().groups().get(&GroupId(extent.group)).zip(row::<wire::ExtentRow>(
-            kv,
-            t::EXTENTS,
-            &key,
-        )?);
-        let (Some((group, row)), None) = (found, state.forwarding(kv, &key)?) else { return Ok(None) };
+        // The extent may have been purged or swapped since the walk has passed it.
+        let Some(row) = row::<wire::ExtentRow>(kv, t::EXTENTS, &key)? else { return Ok(None) };
+        let Some(group) = state.map().groups().get(&GroupId(extent.group)) else { return Ok(None) };
+        if state.forwarding(kv, &key)?.is_some() {
+            return Ok(None);
+        }
         match recode::destination(state, conversion, group, &row) {
             Destination::Stays => {}
             Destination::StaysStronger => self.current.stronger += 1,
@@ -197,11 +206,11 @@ impl Passes {
         })
     }
 
-    /// The latest reason why an extent was left out.
+    /// The latest reason why an extent was left out. That of the last pass is outdated once the present one has swapped anything.
     pub(super) fn problem(&self) -> Option<String> {
-        self.current
-            .problem
-            .clone()
-            .or_else(|| self.last.as_ref().filter(|_| !self.current.has_progress)?.problem.clone())
+        if self.current.problem.is_some() || self.current.has_progress {
+            return self.current.problem.clone();
+        }
+        self.last.as_ref()?.problem.clone()
     }
 }

@@ -29,13 +29,13 @@ pub(super) struct Releases {
 impl Releases {
     pub(super) fn next<R>(&mut self, round: &Round<'_, R>) -> Result<Vec<Action>> {
         let Round { state, kv, wall, .. } = *round;
-        let range = self.after.take().map_or_else(
-            || {
+        let range = match self.after.take() {
+            Some(after) => all_releases().after(&after),
+            None => {
                 self.obstacles.clear();
                 all_releases()
-            },
-            |after| all_releases().after(&after),
-        );
+            }
+        };
         let mut commands = Vec::new();
         for (place, (key, value)) in (1..).zip(kv.scan(t::SWAPS, &range, Order::Ascending, PAGE)?) {
             let release: wire::ReleaseExtents = decode(t::SWAPS, value)?;
@@ -56,8 +56,10 @@ impl Releases {
 
     /// Why the old extents of a task stay, or else those before them in the queue.
     pub(super) fn obstacle(&self, task: &Task) -> Option<String> {
-        let keeps = matches!(&task.job, Job::Recoding(recoding) if recoding.kept_bytes > 0);
-        self.obstacles.get(&task.id.0).or(self.obstacles.values().next()).filter(|_| keeps).cloned()
+        if !matches!(&task.job, Job::Recoding(recoding) if recoding.kept_bytes > 0) {
+            return None;
+        }
+        self.obstacles.get(&task.id.0).or(self.obstacles.values().next()).cloned()
     }
 }
 

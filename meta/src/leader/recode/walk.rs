@@ -60,17 +60,20 @@ impl Walk {
                     let length = decode::<wire::ExtentRow>(t::EXTENTS, value)?.length;
                     found.push(wire::ExtentRef { id: last.to_wire(), group: group.0, length });
                 }
-                groups.extend((found.len() == rows_max).then_some((last, group)));
+                if found.len() == rows_max {
+                    groups.insert((last, group));
+                }
                 Ok(found)
             }
             Self::Rows(ranges) => {
                 let Some((table, range)) = ranges.pop() else { return Ok(found) };
                 let rows = kv.scan(table, &range, Order::Ascending, rows_max)?;
-                ranges.extend(
-                    rows.last()
-                        .filter(|_| rows.len() == rows_max)
-                        .map(|(last, _)| (table, range.after(last))),
-                );
+                // The rest of this range comes after the rows that these rows lead to.
+                if let Some((last, _)) = rows.last()
+                    && rows.len() == rows_max
+                {
+                    ranges.push((table, range.after(last)));
+                }
                 for (key, value) in rows {
                     match table {
                         t::OPEN_UPLOADS => {
@@ -80,9 +83,9 @@ impl Walk {
                         t::CONTENTS => found.extend(decode::<wire::ContentRow>(table, value)?.extents),
                         _ => {
                             let row: wire::ObjectRow = decode(table, value)?;
-                            ranges.extend(
-                                (!row.content.is_empty()).then(|| (t::CONTENTS, t::rows_of_id(&row.content))),
-                            );
+                            if !row.content.is_empty() {
+                                ranges.push((t::CONTENTS, t::rows_of_id(&row.content)));
+                            }
                             found.extend(row.extents);
                         }
                     }

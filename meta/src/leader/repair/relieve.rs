@@ -60,17 +60,23 @@ fn relieve(round: &mut Round<'_>, disk: DiskId, group: GroupId) -> Result<bool, 
     let state = round.state;
     let map = state.map();
     // The report may be older than the map. And nothing can be copied from a disk that is down.
-    let Some(group) = map.groups().get(&group).filter(|_| map.disk_health(disk) == Health::Up) else {
+    let Some(group) = map.groups().get(&group) else { return Ok(false) };
+    if map.disk_health(disk) != Health::Up {
         return Ok(false);
-    };
-    let mut groups = Vec::from_iter(state.work().misses(disk, group.id).then_some(group));
-    if leaving(state, disk) == 0 && group.slot_on(disk).is_some_and(|(_, slot)| slot.source().is_some()) {
-        groups.extend(
-            map.groups_on(disk).filter(|other| state.slot_bytes(other.id) > 0 && !round.has_move(other.id)),
-        );
+    }
+    let mut groups = Vec::new();
+    if state.work().misses(disk, group.id) {
+        groups.push(group);
+    }
+    let is_arriving = group.slot_on(disk).is_some_and(|(_, slot)| slot.source().is_some());
+    if is_arriving && leaving(state, disk) == 0 {
+        let others =
+            map.groups_on(disk).filter(|other| state.slot_bytes(other.id) > 0 && !round.has_move(other.id));
+        groups.extend(others);
         groups.sort_by_cached_key(|other| Reverse(state.slot_bytes(other.id)));
     }
-    for (group, (slot, _)) in groups.into_iter().filter_map(|group| Some((group, group.slot_on(disk)?))) {
+    for group in groups {
+        let Some((slot, _)) = group.slot_on(disk) else { continue };
         if let Some(to) = round.relocate(group, slot, Cause::Drain(None))? {
             info!(group = %group.id, %slot, %disk, %to, "slot leaves a disk without room for its repair");
             return Ok(true);

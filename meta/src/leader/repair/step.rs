@@ -71,17 +71,17 @@ impl Replacer {
 
     /// Slots that have to leave their disks: the most urgent ones, then the others, beginning behind the last checked one.
     fn to_check(&self, state: &MetaState, conditions: &DiskConditions) -> Vec<Ranked> {
-        let of_disk = |disk: &DiskId| {
-            let disk = *disk;
-            // Slots that cannot be reconstructed come last.
-            let rank = |group: &Group| spare(state, group).unwrap_or(usize::MAX);
-            let must_leave = move |group: &&Group| {
-                conditions.out.contains(&disk) || is_endangered(state, conditions, group)
-            };
-            state.map().groups_on(disk).filter(must_leave).map(move |group| (rank(group), disk, group.id))
-        };
-        let mut slots: Vec<Ranked> = conditions.out.union(&conditions.expected).flat_map(of_disk).collect();
+        let mut slots: Vec<Ranked> = Vec::new();
+        for &disk in conditions.out.union(&conditions.expected) {
+            for group in state.map().groups_on(disk) {
+                if must_leave(state, conditions, disk, group) {
+                    // Slots that cannot be reconstructed come last.
+                    slots.push((spare(state, group).unwrap_or(usize::MAX), disk, group.id));
+                }
+            }
+        }
         slots.sort_unstable();
+        // The first half keeps its rank. The others take turns, in case the urgent ones cannot move.
         let urgent = slots.len().min(SLOTS_MAX / 2);
         let (_, others) = slots.split_at_mut(urgent);
         let before = others.partition_point(|slot| self.after.is_some_and(|after| *slot <= after));
@@ -89,6 +89,12 @@ impl Replacer {
         slots.truncate(SLOTS_MAX);
         slots
     }
+}
+
+/// Whether the cluster no longer waits for this disk's slot of the group.
+fn must_leave(state: &MetaState, conditions: &DiskConditions, disk: DiskId, group: &Group) -> bool {
+    conditions.out.contains(&disk)
+        || (conditions.expected.contains(&disk) && is_endangered(state, conditions, group))
 }
 
 /// Whether the group has lost a slot for good, and tolerates no further failure.
@@ -111,18 +117,17 @@ fn candidate<'a>(
     let Some(profile) = map.profiles().get(&group.profile) else { return Ok(None) };
     let place = group.slots.iter().position(|slot| slot.disk == disk);
     let Some(slot) = place.and_then(|place| u8::try_from(place).ok()).map(SlotIndex) else { return Ok(None) };
-    let is_given_up = |disk: &DiskId| {
-        conditions.out.contains(disk)
-            || (conditions.expected.contains(disk) && is_endangered(state, conditions, group))
-    };
     let may_go = match group.slot(slot).ok().and_then(Slot::source) {
         // The slot returns to the disk that has the older shards.
         Some(source) if map.disk_health(source) != Health::Down => true,
         // The source has the older shards, too, and may return soon.
-        Some(source) if !is_given_up(&source) => false,
+        Some(source) if !must_leave(state, conditions, source, group) => false,
         _ => can_be_made(state, round.kv, group)?,
     };
+    if !may_go {
+        return Ok(None);
+    }
     let left = tolerance(map, profile, &group.slots, 0);
     let since = map.disks().get(&disk).map_or(Timestamp::ZERO, |disk| disk.down_since);
-    Ok(may_go.then_some(Candidate { group, slot, tolerated: (left.disks, left.nodes, left.racks), since }))
+    Ok(Some(Candidate { group, slot, tolerated: (left.disks, left.nodes, left.racks), since }))
 }

@@ -1,4 +1,4 @@
-//! The leader's part in scrubs: it tells nodes which disks to read, and writes the progress to the state.
+//! Writes the progress of scrubs into the state, and ends them.
 //!
 //! Disks report everything that they have read since the task began, even after a change of leader. So this module only remembers
 //! when progress was last recorded.

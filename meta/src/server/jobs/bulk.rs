@@ -1,7 +1,6 @@
-//! The leader empties deleted buckets, continues restores, and purges versions after their grace.
+//! The loop of the jobs that change many rows: [restores](crate::leader::restore), and [deletions and purges](crate::leader::deletion).
 //!
-//! Each command removes thousands of versions, and clients wait while it is applied. So the commands keep to a rate, and their rows
-//! are read into the cache before.
+//! Clients wait while such a command is applied. So each is first tried on a copy of the state, which reads its rows into the cache.
 
 use std::time::Duration;
 
@@ -9,18 +8,18 @@ use env::{Clock, DaemonEnv, Rng};
 use proto::wire::command::Action;
 use proto::{CommandId, ErrorCode, Failure, wire};
 use state::MetaState;
-use state::features::{deletion, restore};
+use state::features::deletion;
 use tracing::debug;
 
 use crate::leader::deletion::purge_turns::PurgeTurns;
+use crate::leader::deletion::step::{Turn, has_backlog};
+use crate::leader::restore;
 use crate::server::jobs::rounds::{propose, round_pause};
 use crate::server::preview::Preview;
 use crate::server::service::{ServerState, Service};
 
 /// The shortest pause between two turns.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
-/// A turn that removes this many versions is part of a bulk deletion.
-const BULK_VERSIONS: u64 = 1_000;
 
 /// Runs until the service stops.
 pub(in crate::server) async fn run<E: DaemonEnv>(service: Service<E>) {
@@ -38,8 +37,7 @@ pub(in crate::server) async fn run<E: DaemonEnv>(service: Service<E>) {
     }
 }
 
-/// Proposes one command for each deletion, and a purge. Returns how long they take at the allowed rate; `None` when there is no
-/// reason to hurry.
+/// Proposes one command for each deletion, and a purge. Returns the time until the next turn; `None` if this server does not lead.
 async fn turn<E: DaemonEnv>(
     shared: &ServerState<E>,
     purge_turns: &mut PurgeTurns,
@@ -49,15 +47,16 @@ async fn turn<E: DaemonEnv>(
         return Ok(None);
     }
     shared.measure_room(leadership.term);
-    let restored = restore(shared).await?;
+    let is_restoring = restore(shared).await?;
     repair(shared).await?;
     let deletions = shared.read_local(|state| deletion::deletions(state));
     let purge = shared.next_purge(leadership.term, purge_turns).await?;
-    // An early purge does not hurry, since disks need time to report the space that it frees.
-    let hurries = purge.as_ref().map_or(!deletions.is_empty(), |purge| purge.full.is_empty());
+    let has_backlog = has_backlog(&deletions, purge.as_ref());
     let mut cleared = None;
-    for clear in deletions.into_iter().filter(|_| shared.admits_bulk_step()) {
-        if let Some(versions) = carry_out(shared, Action::Clear(clear)).await? {
+    for clear in deletions {
+        if shared.admits_bulk_step()
+            && let Some(versions) = carry_out(shared, Action::Clear(clear)).await?
+        {
             *cleared.get_or_insert(0) += versions;
         }
     }
@@ -65,35 +64,22 @@ async fn turn<E: DaemonEnv>(
         Some(purge) => carry_out_purge(shared, purge, purge_turns).await?,
         None => None,
     };
-    // A refused command is not repeated in a hurry.
-    let hurries = hurries && cleared.max(purged).is_some();
-    // Tombstones take space, too, so compactions need time while only the reserve is left.
-    let hurries = hurries && shared.space.room.lock().check_rows("").is_ok();
-    let removed = cleared.max(purged).unwrap_or(0);
+    let has_metadata_room = shared.space.room.lock().check_rows("").is_ok();
+    let turn = Turn { has_backlog, removed: cleared.max(purged), has_metadata_room };
     // Drops are not held back while disks are short of space, since an early purge would go on until their space is free.
-    let has_room = |state: &MetaState| shared.full_nodes(state, leadership.term).is_empty();
-    let batches_drops = hurries && removed >= BULK_VERSIONS && shared.read_local(has_room);
+    let batches_drops =
+        turn.is_bulk() && shared.read_local(|state| shared.full_nodes(state, leadership.term).is_empty());
     shared.leader_state(leadership.term).batches_drops = batches_drops;
-    let millis = (removed * 1000).checked_div(shared.options.delete_objects_per_s);
-    let length = Duration::from_millis(millis.unwrap_or(0));
-    Ok(Some(if hurries || restored && removed == 0 {
-        length
-    } else {
-        length.max(round_pause(&shared.options))
-    }))
+    Ok(Some(turn.length(shared.options.delete_objects_per_s, round_pause(&shared.options), is_restoring)))
 }
 
 /// Continues the restores and the work for vaults for the length of a round. Returns whether there is more to do.
-///
-/// A restore has no rate limit, since its tenant waits for it. The commands of other tenants are applied between its steps.
 async fn restore<E: DaemonEnv>(shared: &ServerState<E>) -> Result<bool, Failure> {
     let end = shared.env.clock().now().after(round_pause(&shared.options));
     loop {
-        let (rows_max, wall) = (shared.options.restore_step_versions, shared.raft.wall());
-        let steps: Vec<_> = shared.read_local(|state| {
-            let tend = state.has_site_work(wall).then_some(Action::TendSites(wire::TendSites { rows_max }));
-            restore::restores(state, rows_max).into_iter().map(Action::ContinueRestore).chain(tend).collect()
-        });
+        let wall = shared.raft.wall();
+        let steps =
+            shared.read_local(|state| restore::steps(state, shared.options.restore_step_versions, wall));
         if steps.is_empty() || shared.env.clock().now() >= end {
             return Ok(!steps.is_empty());
         }

@@ -1,4 +1,4 @@
-//! The work that the leader does on its own: it notices unresponsive nodes, and proposes repairs.
+//! The leader's main loop: it notices unresponsive nodes, and asks the [`Healer`] and the scrubs for their next commands.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

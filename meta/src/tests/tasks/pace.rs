@@ -146,6 +146,7 @@ fn a_drain_names_an_earlier_move_from_its_disk() {
     cluster.done(Action::MoveSlot(crate::leader::round::move_slot(&group, step)));
     let drain = begun(&mut cluster, TaskKind::DrainDisk, 0, 9);
     let full = DiskConditions { without_room: [(step.to, group.id)].into(), ..conditions() };
+    let as_begun = cluster.state.tasks().get(TaskId(drain.id)).unwrap().clone();
     let reason = why_stuck(&cluster.state, &as_begun, &full).unwrap();
     assert!(reason.contains(&format!("disk {} has filled up", step.to)), "{reason}");
 }
