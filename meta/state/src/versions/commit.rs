@@ -1,4 +1,8 @@
 //! The commit of a put, which makes an object visible.
+//!
+//! The client has written the shards before, so no node takes part here. The commit only has to decide whether what the client
+//! reports is durable enough, and whether the bucket still accepts it. All checks come before the first write, since a refused
+//! command must leave the state as it was.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +12,7 @@ use proto::limits::{
     CONTENT_TYPE_BYTES_MAX, EXTENT_BYTES_MAX, EXTENTS_MAX, INLINE_BYTES_MAX, OBJECT_BYTES_MAX,
     check_user_metadata,
 };
-use proto::{BucketId, Detail, Epoch, ErrorCode, ExtentId, Failure, GroupId, ObjectKey, wire};
+use proto::{BucketId, Detail, Epoch, ErrorCode, ExtentId, Failure, GroupId, ObjectKey, ProfileId, wire};
 use wire::outcome::Outcome;
 
 use crate::db::error::{Result, invalid, refuse};
@@ -19,36 +23,51 @@ use crate::tenants::buckets::WriteProfiles;
 use crate::tenants::quota::Usage;
 use crate::versions::{ObjectEntry, VersionLayer, rechecks, s3_metadata};
 
-/// An extent that may be committed.
+/// An extent that has passed all checks, and may be committed.
 pub(crate) struct NewExtent {
     id: ExtentId,
     group: GroupId,
     length: u64,
+    /// One bit for each slot that the writer could not write. Repairs fill these slots later.
     missing: u32,
 }
 
 impl VersionLayer {
+    /// Makes the object the newest version of its key.
     pub(crate) fn commit_object(&mut self, tx: &mut Tx<'_>, commit: wire::CommitObject) -> Result<Outcome> {
+        // A part of an upload has the same command, but stays invisible.
         if let Some(part) = &commit.part {
             return self.commit_part(tx, &commit, part);
         }
+
+        // The caller may be hostile, so the command is first checked by itself.
         let key = ObjectKey::parse(commit.key.clone())?;
+        let s3 = commit.s3.as_ref();
         check_attributes(&commit.content_type, &commit.user_metadata)?;
-        commit.s3.as_ref().map_or(Ok(()), s3_metadata::check)?;
+        if let Some(s3) = s3 {
+            s3_metadata::check(s3)?;
+        }
         check_content(&commit)?;
+
+        // The settings may have changed while the shards were written. Those of this moment count.
         let bucket = self.bucket(&commit.tenant, &commit.bucket)?;
-        self.check_new_lock(bucket, commit.s3.as_ref())?;
-        self.check_new_acl(tx, bucket, commit.s3.as_ref())?;
-        rechecks::check_plain_bucket(tx, bucket, commit.s3.as_ref())?;
-        self.check_encryption(&commit.tenant, commit.s3.as_ref())?;
-        let (bucket_id, profile) = (BucketId(bucket.id), self.profiles_of(bucket));
+        self.check_new_lock(bucket, s3)?;
+        self.check_new_acl(tx, bucket, s3)?;
+        rechecks::check_plain_bucket(tx, bucket, s3)?;
+        self.check_encryption(&commit.tenant, s3)?;
+        let bucket_id = BucketId(bucket.id);
+        let profiles = self.profiles_of(bucket);
+
+        // Of two conditional puts, the one that stands first in the log wins.
         let found = ObjectEntry::read(tx, bucket_id, key.as_bytes())?;
         check_precondition(commit.precondition.as_ref(), found.version())?;
-        let (extents, tolerance) = self.check_extents(tx, &commit, profile)?;
-        self.check_quota(bucket_id, Usage::object(commit.size), || {
-            self.replaced(&tx.view(), bucket_id, key.as_bytes(), found.row.as_ref())
-        })?;
+        let (extents, tolerance) = self.check_extents(tx, &commit, profiles)?;
 
+        // A put that replaces an object may use the quota that this frees.
+        let freed = || self.replaced(&tx.view(), bucket_id, key.as_bytes(), found.row.as_ref());
+        self.check_quota(bucket_id, Usage::object(commit.size), freed)?;
+
+        // The put is accepted. Its rows are written in one batch.
         let extents = self.add_extents(tx, bucket_id, key.as_bytes(), &extents)?;
         let mut row = wire::ObjectRow {
             version: tx.version.0,
@@ -71,17 +90,25 @@ impl VersionLayer {
         &self,
         tx: &Tx<'_>,
         commit: &wire::CommitObject,
-        profile: WriteProfiles,
+        profiles: WriteProfiles,
     ) -> Result<(Vec<NewExtent>, Option<wire::Tolerance>)> {
+        if commit.extents.is_empty() {
+            return Ok((Vec::new(), None));
+        }
         let mut ids = BTreeSet::new();
         let mut tolerance = Tolerance::UNLIMITED;
         let mut extents = Vec::with_capacity(commit.extents.len());
         for extent in &commit.extents {
+            // Once its grant is over, nodes may drop the shards of an extent as orphans.
             let id = granted_extent(&extent.id, tx.now)?;
             if !ids.insert(id) {
                 return Err(invalid(format!("the commit names extent {id} twice")));
             }
-            tolerance = tolerance.min_of(self.check_extent(extent, id, profile)?);
+
+            // An object is as safe as its weakest extent.
+            tolerance = tolerance.min_of(self.check_extent(extent, id, profiles)?);
+
+            // A second owner would lose its bytes when the first one is deleted.
             let group = GroupId(extent.group);
             if self.is_known_extent(tx, &t::extent_key(group, id))? {
                 let sentence =
@@ -90,22 +117,22 @@ impl VersionLayer {
             }
             extents.push(NewExtent { id, group, length: extent.length, missing: extent.missing });
         }
-        let tolerance = (!extents.is_empty()).then(|| tolerance.into());
-        Ok((extents, tolerance))
+        Ok((extents, Some(tolerance.into())))
     }
 
+    /// Checks that the extent lies in a group that the bucket may use. Returns the failures that the extent tolerates.
     fn check_extent(&self, extent: &wire::Extent, id: ExtentId, allowed: WriteProfiles) -> Result<Tolerance> {
-        let group = self.map().groups().get(&GroupId(extent.group));
-        let group =
-            group.ok_or_else(|| invalid(format!("extent {id}: there is no group {}", extent.group)))?;
-        let found = allowed.both().find_map(|main| {
-            Some((main, self.with_companion(main).find(|profile| profile.id() == group.profile)?))
-        });
-        let (of_bucket, profile) = found.ok_or_else(|| {
-            invalid(format!("extent {id}: group {} does not belong to the bucket's profile", group.id))
-        })?;
-        let small = self.map().profiles().get(&of_bucket).and_then(Profile::small);
-        if profile.id() != of_bucket && small.is_none_or(|small| extent.length > u64::from(small.bytes_max)) {
+        let Some(group) = self.map().groups().get(&GroupId(extent.group)) else {
+            return Err(invalid(format!("extent {id}: there is no group {}", extent.group)));
+        };
+        let Some((main, profile)) = self.profile_of_group(group, allowed) else {
+            let sentence = format!("extent {id}: group {} does not belong to the bucket's profile", group.id);
+            return Err(invalid(sentence));
+        };
+
+        // The companion of a profile keeps whole copies, which would cost too much space for a large object.
+        let is_companion = profile.id() != main;
+        if is_companion && !self.is_small(main, extent.length) {
             let sentence = format!(
                 "extent {id}: {} bytes are too many for group {}, which keeps small objects",
                 extent.length, group.id
@@ -114,6 +141,24 @@ impl VersionLayer {
         }
         check_mask(extent, id, group, profile)?;
         Ok(tolerance_of_written(self.map(), profile, &group.slots, extent.missing, Epoch(extent.epoch)))
+    }
+
+    /// The profile of the bucket that has this group, and the group's own profile. They differ for a group of small objects.
+    fn profile_of_group(&self, group: &Group, allowed: WriteProfiles) -> Option<(ProfileId, &Profile)> {
+        for main in allowed.both() {
+            if let Some(profile) = self.with_companion(main).find(|profile| profile.id() == group.profile) {
+                return Some((main, profile));
+            }
+        }
+        None
+    }
+
+    /// Whether a profile leaves an extent of this length to its companion.
+    fn is_small(&self, profile: ProfileId, length: u64) -> bool {
+        match self.map().profiles().get(&profile).and_then(Profile::small) {
+            Some(small) => length <= u64::from(small.bytes_max),
+            None => false,
+        }
     }
 
     /// Adds the extents of a new object or part.
@@ -157,15 +202,23 @@ fn check_mask(extent: &wire::Extent, id: ExtentId, group: &Group, profile: &Prof
             format!("extent {id}: the mask {:#x} names slots beyond {}", extent.missing, profile.slots());
         return Err(invalid(sentence));
     }
-    let mut moved = group.indexed_slots().filter(|(_, slot)| slot.since_epoch > epoch);
-    if let Some((slot, _)) = moved.find(|(slot, _)| extent.missing & slot_bit(*slot) == 0) {
-        let sentence = format!(
-            "extent {id}: slot {slot} of group {} moved in epoch {}; write its shards to the new disk, or name the \
-             slot as missing",
-            group.id, group.epoch
-        );
-        return Err(Failure::new(ErrorCode::StaleEpoch, sentence).with(Detail::Epoch(group.epoch)).into());
+
+    // If a slot has moved since the put was opened, the writer's shards lie on a disk on which no reader will look for them.
+    for (index, slot) in group.indexed_slots() {
+        let is_written = extent.missing & slot_bit(index) == 0;
+        if is_written && slot.since_epoch > epoch {
+            let sentence = format!(
+                "extent {id}: slot {index} of group {} moved in epoch {}; write its shards to the new disk, or name the \
+                 slot as missing",
+                group.id, group.epoch
+            );
+            return Err(Failure::new(ErrorCode::StaleEpoch, sentence)
+                .with(Detail::Epoch(group.epoch))
+                .into());
+        }
     }
+
+    // The receipt promises that the object survives failures from now on, before any repair has run.
     let missing = usize::try_from(extent.missing.count_ones()).unwrap_or(usize::MAX);
     let durable = profile.slots().saturating_sub(missing);
     if durable < profile.min_durable() {
@@ -179,6 +232,7 @@ fn check_mask(extent: &wire::Extent, id: ExtentId, group: &Group, profile: &Prof
     Ok(())
 }
 
+/// Checks the content type and the user metadata. Each listing reads them, so they are bounded.
 pub(crate) fn check_attributes(content_type: &str, metadata: &BTreeMap<String, String>) -> Result<()> {
     let type_bytes = content_type.len();
     if type_bytes > CONTENT_TYPE_BYTES_MAX {
@@ -231,6 +285,7 @@ pub(crate) fn check_content(commit: &wire::CommitObject) -> Result<()> {
     Ok(())
 }
 
+/// Checks the bytes of a tiny object, which lie in its row. No node sees them, so their checksum is verified here.
 fn check_inline(commit: &wire::CommitObject) -> Result<()> {
     let found = commit.inline.len();
     if found > INLINE_BYTES_MAX {
