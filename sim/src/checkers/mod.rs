@@ -35,7 +35,7 @@ mod receipts;
 pub mod recoding;
 mod refusals;
 pub(crate) mod reports;
-pub(crate) mod rules;
+pub mod rules;
 mod scrub;
 mod settings;
 mod shards;

@@ -32,6 +32,7 @@ use crate::world::process::lock;
 use crate::world::verdict::Kind;
 
 pub(crate) use guests::Guests;
+pub use journey::{RandomLog, random_logs};
 pub(crate) use journey::{journey, journeys};
 
 /// The name of this checker in [`super::TABLE`].

@@ -3,6 +3,7 @@
 //! A released cluster has fixed ports. So the tests that open one wait for one another, and `.config/nextest.toml` starts them at
 //! different times. The scripts have networks of their own.
 
+mod equal_rows;
 mod gateways;
 mod leftovers;
 mod mixed;

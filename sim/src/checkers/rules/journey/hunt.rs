@@ -7,12 +7,12 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use meta::state::db::tables;
-use proto::calls;
 use proto::wire::change_request::Change;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
 use proto::wire::request::Call;
 use proto::wire::{self, SitePhase};
+use proto::{Level, calls};
 use simhost::kv::ScratchKv;
 
 use super::{Journey, journey};
@@ -32,7 +32,7 @@ const START_MS: u64 = 21_000 * DAY_MS;
 
 /// Makes these journeys. The long ones begin with the rows of a server.
 pub(crate) fn journeys(cluster: &Cluster, from: &Rows, numbers: Range<u64>) {
-    let mut missing = Missing { actions: Action::all(), changes: Change::all() };
+    let mut missing = Missing::up_to(Level::NEWEST);
     for number in numbers.clone() {
         if number.is_multiple_of(LONG) {
             journey(cluster, from, number);
@@ -53,19 +53,28 @@ fn hunt(cluster: &Cluster, number: u64, missing: &mut Missing) -> Checked {
     let replica = Replica::new(ScratchKv::new(&tables::ALL), 0)?;
     let mut hunt = Journey::new(&cluster.world, replica, Focus::narrow(&draws), draws);
     hunt.missing = Some(missing);
-    hunt.found()?;
-    (0..TURNS).try_for_each(|_| hunt.hunting_turn())?;
-    hunt.recode()?;
-    (0..TURNS / 8).try_for_each(|_| hunt.hunting_turn())
+    hunt.hunt(Level::NEWEST, TURNS)
 }
 
 /// The kinds of commands and changes that were never carried out.
 pub(super) struct Missing {
-    actions: Vec<Action>,
-    changes: Vec<Change>,
+    pub(super) actions: Vec<Action>,
+    pub(super) changes: Vec<Change>,
 }
 
 impl Missing {
+    /// All kinds that this level knows.
+    pub(super) fn up_to(level: Level) -> Self {
+        Self {
+            actions: Action::all().into_iter().filter(|action| action.level() <= level).collect(),
+            changes: Change::all().into_iter().filter(|change| change.level() <= level).collect(),
+        }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.actions.len() + self.changes.len()
+    }
+
     pub(super) fn remove(&mut self, action: &Action, outcome: &Outcome) {
         use std::mem::discriminant;
         self.actions.retain(|other| discriminant(other) != discriminant(action));
@@ -79,12 +88,19 @@ impl Missing {
 }
 
 impl Journey<'_> {
-    fn found(&mut self) -> Checked {
+    /// Founds a cluster at the level `newest` or below it, and takes about so many turns.
+    pub(super) fn hunt(&mut self, newest: Level, turns: usize) -> Checked {
+        self.found(newest.number())?;
+        (0..turns).try_for_each(|_| self.hunting_turn())?;
+        self.recode()?;
+        (0..turns / 8).try_for_each(|_| self.hunting_turn())
+    }
+
+    fn found(&mut self, newest: u32) -> Checked {
         self.clock_ms = START_MS;
         self.has_jumps = self.focus.has(Subject::Clocks);
         self.issue_certificates()?;
         self.replica.has_model = false;
-        let newest = proto::Level::NEWEST.number();
         let level = self.draw().any(1..newest).filter(|_| self.draw().chance(30)).unwrap_or(newest);
         disks::founding(&self.draw(), level).into_iter().try_for_each(|action| self.propose(action))?;
         ensure!(self.draw().group.is_some(), "the cluster was not founded");

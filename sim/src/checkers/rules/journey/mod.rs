@@ -5,6 +5,7 @@
 //! after it. The leader also proposes expiries and purges that are not due, clocks jump, and the server restarts.
 
 mod hunt;
+mod logs;
 mod recoding;
 
 use bytes::Bytes;
@@ -28,6 +29,7 @@ use crate::world::cluster::{Cluster, PROFILE};
 use crate::world::oracle::Rows;
 
 pub(crate) use hunt::journeys;
+pub use logs::{RandomLog, random_logs};
 
 /// The turns of one journey. A turn has one command or a few.
 const TURNS: usize = 1_000;
@@ -50,6 +52,8 @@ struct Journey<'a> {
     times_ms: Vec<u64>,
     /// Present on a [hunt].
     missing: Option<&'a mut hunt::Missing>,
+    /// Present if the commands are kept as a [log](logs).
+    log: Option<RandomLog>,
 }
 
 /// Makes a journey from the rows of a server. Each `number` gives another one.
@@ -73,6 +77,7 @@ impl<'a> Journey<'a> {
             sent: Vec::new(),
             times_ms: Vec::new(),
             missing: None,
+            log: None,
         }
     }
 
@@ -110,7 +115,8 @@ impl<'a> Journey<'a> {
             30..32 => self.replica.restart(),
             32..34 => self.upgrade(),
             34..38 => self.renew_certificates(),
-            38 => self.use_up_allowances(),
+            // This changes rows without a command, which a log cannot do.
+            38 if self.log.is_none() => self.use_up_allowances(),
             39 if self.draws.chance(100_000) => self.flood(),
             40..48 => self.continue_tasks(),
             48 => self.maintain_node(),
@@ -150,7 +156,7 @@ impl<'a> Journey<'a> {
     fn apply(&mut self, command: &wire::Command) -> Checked {
         self.apply_one(command)?;
         self.repair()?;
-        if self.missing.is_some() {
+        if self.missing.is_some() && self.log.is_none() {
             self.replica.verify().map_err(|error| format!("{error}, after {command:?}"))?;
         }
         Ok(())
@@ -191,6 +197,12 @@ impl<'a> Journey<'a> {
     fn apply_one(&mut self, command: &wire::Command) -> Checked {
         let shares_entry =
             command.is_of_one_object() && self.replica.state.level >= 3 && self.draws.chance(200_000);
+        if let Some(log) = &mut self.log {
+            if !log.has_level_for(command) {
+                return Ok(());
+            }
+            log.push(command, shares_entry);
+        }
         self.world.tell(None, || {
             format!("journey, entry {}: {command:?}", self.replica.index + u64::from(!shares_entry))
         });
