@@ -6810,6 +6810,8 @@ pub enum PortalProblem {
     Repeated = 14,
     LastAdministrator = 15,
     RestoreRunning = 16,
+    /// Files that return to an earlier time would get an expiry rule, a retention or public access that was set after that time.
+    LaterSettings = 17,
 }
 impl PortalProblem {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -6835,6 +6837,7 @@ impl PortalProblem {
             Self::Repeated => "PORTAL_PROBLEM_REPEATED",
             Self::LastAdministrator => "PORTAL_PROBLEM_LAST_ADMINISTRATOR",
             Self::RestoreRunning => "PORTAL_PROBLEM_RESTORE_RUNNING",
+            Self::LaterSettings => "PORTAL_PROBLEM_LATER_SETTINGS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6857,6 +6860,7 @@ impl PortalProblem {
             "PORTAL_PROBLEM_REPEATED" => Some(Self::Repeated),
             "PORTAL_PROBLEM_LAST_ADMINISTRATOR" => Some(Self::LastAdministrator),
             "PORTAL_PROBLEM_RESTORE_RUNNING" => Some(Self::RestoreRunning),
+            "PORTAL_PROBLEM_LATER_SETTINGS" => Some(Self::LaterSettings),
             _ => None,
         }
     }

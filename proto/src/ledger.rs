@@ -48,6 +48,11 @@ impl LedgerStatus {
 }
 
 impl Actor {
+    /// The stored identity of the cluster when it deletes by an expiry rule. It is a part of the format.
+    pub const EXPIRY_RULES: &str = "expiry rules";
+    /// The stored identity of the cluster when it changes a bucket for a restore. It is a part of the format.
+    pub const RESTORE: &str = "a restore";
+
     /// The command that stops this actor, unless the actor is the cluster itself.
     pub fn stop_command(&self) -> Option<String> {
         let (id, serial) = (&self.access_key, Serial::new(&self.serial));

@@ -276,7 +276,8 @@ impl PortalProblem {
             | Self::NotFound
             | Self::NotFrozen
             | Self::LastAdministrator
-            | Self::RestoreRunning => ErrorCode::InvalidRequest,
+            | Self::RestoreRunning
+            | Self::LaterSettings => ErrorCode::InvalidRequest,
         }
     }
 }

@@ -150,5 +150,8 @@ pub(crate) fn explain(problem: PortalProblem, l: Language) -> (&'static str, &'s
         PortalProblem::RestoreRunning => l.pick(
             ("A restore is running already", "Wait until it has ended."),
             ("Une restauration est déjà en cours", "Attendez qu’elle soit terminée.")),
+        PortalProblem::LaterSettings => l.pick(
+            ("The bucket’s settings have changed since that moment", "A newer setting would delete, lock or publish the restored files, and an intruder may have made it. Nothing was restored. Restore into a new bucket instead, or contact support."),
+            ("Les réglages du compartiment ont changé depuis ce moment", "Un réglage plus récent supprimerait, verrouillerait ou publierait les fichiers restaurés, et il peut venir d’un intrus. Rien n’a été restauré. Restaurez plutôt dans un nouveau compartiment, ou contactez l’assistance.")),
     }
 }

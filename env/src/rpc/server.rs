@@ -26,7 +26,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a peer that is refused at the greeting has to read the reason.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// The refusal of a call that only later versions know. Released servers refuse with the same words.
+/// The refusal of a call that only later versions know. Callers know it by these words, which all released servers
+/// send. So they are a part of the protocol.
 pub const UNKNOWN_CALL: &str = "the request names no call that this version knows";
 
 /// The receiving half of the streams of a host's network.

@@ -2,8 +2,16 @@
 
 /// The site of a node whose configuration names none.
 pub const DEFAULT_SITE: &str = "site-1";
-/// The reason for which the disks of a node with a doubtful label are out of service.
+
+/// The stored form of "this disk waits for the confirmation of its label", in the field `duty_reason`.
+///
+/// It reads like a sentence, but it is a part of the format of level 4, and never changes. Ask [`awaits_confirmation`].
 pub const UNCONFIRMED: &str = "its site and rack are not confirmed";
+
+/// Whether a disk with this `duty_reason` is out of service until an operator confirms the label of its node.
+pub fn awaits_confirmation(duty_reason: &str) -> bool {
+    duty_reason == UNCONFIRMED
+}
 
 /// A site, and a rack in it.
 pub type RackLabel<'a> = (&'a str, &'a str);

@@ -207,6 +207,13 @@ pub struct Disk {
     pub down_since: Timestamp,
 }
 
+impl Disk {
+    /// Whether the disk is out of service until an operator confirms the label of its node.
+    pub fn awaits_confirmation(&self) -> bool {
+        crate::labels::awaits_confirmation(&self.duty_reason)
+    }
+}
+
 impl TryFrom<wire::Disk> for Disk {
     type Error = InvalidInput;
 

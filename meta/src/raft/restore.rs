@@ -50,7 +50,7 @@ impl<S: Kvs> Restore<S> {
     ///
     /// # Errors
     ///
-    /// When the server runs, or belongs to a cluster; those of the stores.
+    /// `ResourceBusy` when the server runs; when it belongs to a cluster; those of the stores.
     pub async fn empty(stores: S, id: MetaId) -> io::Result<Self> {
         let (root, user, number) = prepare(&stores, id).await?;
         if let Some(cluster) = root.cluster().map_err(io::Error::other)? {
@@ -67,7 +67,7 @@ impl<S: Kvs> Restore<S> {
     ///
     /// # Errors
     ///
-    /// When the server runs, or has no data; those of the stores.
+    /// `ResourceBusy` when the server runs; when it has no data; those of the stores.
     pub async fn survivor(stores: S, id: MetaId, end: Option<u64>) -> io::Result<Self> {
         let (root, user, number) = prepare(&stores, id).await?;
         if root.cluster().map_err(io::Error::other)?.is_none() {
@@ -327,7 +327,11 @@ fn with_way_out(index: u64, problem: impl std::fmt::Display) -> io::Error {
 /// Opens the store `raft`, which no running server has open. Returns it with the number of a state store that does not exist.
 async fn prepare<S: Kvs>(stores: &S, id: MetaId) -> io::Result<(RaftStore<S::Kv>, User, u64)> {
     let (user, _closed) = User::first();
-    let root = RaftStore::open(stores, id, &user, &Local::new()).await.map_err(io::Error::other)?;
+    let root = match RaftStore::open(stores, id, &user, &Local::new()).await {
+        Ok(root) => root,
+        Err(error) if error.is_locked() => return Err(io::Error::new(io::ErrorKind::ResourceBusy, error)),
+        Err(error) => return Err(io::Error::other(error)),
+    };
     let number = root.state_number().map_err(io::Error::other)? + 1;
     stores.remove(&store_name(number)).await.map_err(io_error)?;
     Ok((root, user, number))

@@ -76,6 +76,13 @@ pub enum RaftStoreError {
     },
 }
 
+impl RaftStoreError {
+    /// Whether another process has the store open.
+    pub(super) fn is_locked(&self) -> bool {
+        matches!(self, Self::Storage(error) if error.kind() == StorageErrorKind::Locked)
+    }
+}
+
 impl<K: Kv> RaftStore<K> {
     /// Opens the store of server `own`. A new store is assigned to this server. All rows that exist are durable when this
     /// returns. From then on, `local` requires the level that the stores have reached.

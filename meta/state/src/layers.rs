@@ -23,7 +23,7 @@ const LAYERS: [(&str, Option<&str>); 10] = [
 ];
 
 /// The features. Each may use those before it.
-const FEATURES: [&str; 15] = [
+const FEATURES: [&str; 16] = [
     "get",
     "list",
     "open_put",
@@ -32,6 +32,7 @@ const FEATURES: [&str; 15] = [
     "can_stop",
     "expiry",
     "deletion",
+    "later_settings",
     "restore",
     "undelete",
     "recode",

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use placement::labels::{UNCONFIRMED, look_alike};
+use placement::labels::{awaits_confirmation, look_alike};
 use proto::wire;
 
 use super::notices::of_cluster;
@@ -15,7 +15,7 @@ const RACKS_FOR_MAJORITY: usize = 3;
 
 /// Nodes that take no slots until an operator confirms their label.
 pub(super) fn unconfirmed(status: &wire::GetStatusReply) -> impl Iterator<Item = Problem> {
-    let waiting = served_disks(status).filter(|(disk, _)| disk.duty_reason == UNCONFIRMED);
+    let waiting = served_disks(status).filter(|(disk, _)| awaits_confirmation(&disk.duty_reason));
     let waiting = BTreeSet::from_iter(waiting.map(|(disk, _)| disk.node));
     counted_nodes(status).filter(move |(node, _)| waiting.contains(&node.id)).map(|(wire::Node { id, site, rack, .. }, _)| Problem {
         code: "LABEL_UNCONFIRMED",

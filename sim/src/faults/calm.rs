@@ -169,7 +169,7 @@ async fn confirm_labels(cluster: &Cluster) {
         && let Some(latest) = oracle::latest(cluster)
     {
         let map = latest.machine.map();
-        let waiting = map.disks().values().find(|disk| disk.duty_reason == placement::labels::UNCONFIRMED);
+        let waiting = map.disks().values().find(|disk| disk.awaits_confirmation());
         if let (Some(disk), Ok(admin)) = (waiting, cluster.admin().await) {
             admin.undrain_disk(disk.id).await.ok();
         } else if victims::nodes(cluster).iter().all(|node| map.nodes().contains_key(&node.id)) {

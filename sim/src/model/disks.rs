@@ -31,7 +31,7 @@ impl Step<'_> {
                 _ if returns => duty == InService,
                 _ if disk.duty == duty => true,
                 (Draining, InService, Action::RegisterNode(_)) => {
-                    disk.duty_reason == placement::labels::UNCONFIRMED
+                    placement::labels::awaits_confirmation(&disk.duty_reason)
                 }
                 (Retired, ..) | (_, InService, _) => false,
                 (_, Retired, Action::ForgetNode(_)) => {

@@ -280,6 +280,9 @@ async fn a_recovery_ends_before_an_entry() {
         let made = cluster.json("meta backup backups --key-file key");
         ends.push(made["index"].as_u64().expect("an index") + 1);
     }
+    cluster
+        .run("meta recover --server meta-1/meta.toml --yes")
+        .failed_with(&["stop this metadata server first"]);
     cluster.kill("meta-1");
     let first = spoil_log(&cluster).await;
     let recover = |end: u64, flags: &str| {

@@ -44,8 +44,12 @@ pub(super) fn actor(l: Language, actor: Option<&Actor>) -> Markup {
 pub(super) fn identity(l: Language, identity: &str) -> Markup {
     match identity.strip_prefix("operator/") {
         Some(operator) => html! { (l.pick("Support", "Assistance")) " (" (name(operator)) ")" },
-        None if identity == "expiry rules" => html! { (l.pick("Expiry rules", "Règles d’expiration")) },
-        None if identity == "a restore" => html! { (l.pick("A restore", "Une restauration")) },
+        None if identity == proto::wire::Actor::EXPIRY_RULES => {
+            html! { (l.pick("Expiry rules", "Règles d’expiration")) }
+        }
+        None if identity == proto::wire::Actor::RESTORE => {
+            html! { (l.pick("A restore", "Une restauration")) }
+        }
         None => name(identity),
     }
 }

@@ -74,7 +74,7 @@ async fn list(session: &Session) -> anyhow::Result<()> {
         |node: &wire::Node| if is_removed(&status, node) { "removed" } else { health(node.health) };
     let is_unconfirmed = |node: &wire::Node| {
         let mut disks = status.disks.iter().flat_map(|status| &status.disk);
-        disks.any(|disk| disk.node == node.id && disk.duty_reason == placement::labels::UNCONFIRMED)
+        disks.any(|disk| disk.node == node.id && placement::labels::awaits_confirmation(&disk.duty_reason))
     };
     let to_json = |(node, status): &(wire::Node, &wire::NodeStatus)| NodeJson {
         id: node.id,
@@ -169,7 +169,8 @@ async fn confirm_node(session: &Session, id: NodeId) -> anyhow::Result<()> {
     let Some(wire::Node { site, rack, .. }) = map.nodes.iter().find(|node| node.id == id.0) else {
         anyhow::bail!("there is no node {id}: see `clusterctl node ls`");
     };
-    let waits = |disk: &&wire::Disk| disk.node == id.0 && disk.duty_reason == placement::labels::UNCONFIRMED;
+    let waits =
+        |disk: &&wire::Disk| disk.node == id.0 && placement::labels::awaits_confirmation(&disk.duty_reason);
     let waiting = Vec::from_iter(map.disks.iter().filter(waits).map(|disk| disk.id));
     for disk in &waiting {
         admin.undrain_disk(DiskId(*disk)).await?;

@@ -1,9 +1,10 @@
-//! The settings of buckets as text, and the guard against settings that were made after the time of a restore.
+//! The settings of buckets as text.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::ensure;
+use meta::state::features::later_settings::{self, AppliedSetting};
 use proto::settings::Setting;
 use proto::text::quoted;
 use proto::time::Period;
@@ -72,28 +73,26 @@ fn cors_text(rule: &wire::CorsRule) -> String {
     joined(parts, ", ", "")
 }
 
-/// The settings of a bucket that lock, delete or publish a new version.
-pub(crate) fn applied_settings(bucket: &wire::Bucket) -> Vec<String> {
-    let rules = bucket.deleting_rules().map(|rule| format!("an expiry rule ({})", rule_text(rule)));
-    bucket
-        .default_retention()
-        .map(|default| format!("a default retention ({default})"))
-        .into_iter()
-        .chain(rules)
-        .chain(bucket.is_public().then(|| format!("public access ({})", bucket.exposure())))
-        .collect()
+fn setting_text(setting: &AppliedSetting) -> String {
+    match setting {
+        AppliedSetting::DefaultRetention(retention) => format!("a default retention ({retention})"),
+        AppliedSetting::ExpiryRule(rule) => format!("an expiry rule ({})", rule_text(rule)),
+        AppliedSetting::PublicAccess(exposure) => format!("public access ({exposure})"),
+    }
 }
 
-/// Refuses to give restored objects the settings that were made after their time, since an intruder may have made them.
+/// The settings of a bucket that lock, delete or publish a new version.
+pub(crate) fn applied_settings(bucket: &wire::Bucket) -> Vec<String> {
+    later_settings::applied(bucket).iter().map(setting_text).collect()
+}
+
+/// Explains the refusal of the state's guard against [`later_settings`].
 pub(crate) fn refuse_later_settings(
     then: Option<&wire::Bucket>,
     now: &wire::Bucket,
     remedy: &str,
 ) -> anyhow::Result<()> {
-    let known = then.map(applied_settings).unwrap_or_default();
-    // The setting of a gateway has no history, and no intruder can have made it.
-    let mut later = applied_settings(&wire::Bucket { is_open_at_gateway: false, ..now.clone() });
-    later.retain(|setting| !known.contains(setting));
+    let later = Vec::from_iter(later_settings::between(then, now).iter().map(setting_text));
     ensure!(
         later.is_empty(),
         "the restored objects would get settings that were made after that time: {}. {remedy}; to accept them, add --apply-later-settings",

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use placement::labels::UNCONFIRMED;
 use placement::{ClusterMap, Fills, Layout};
 use proto::{DiskId, Failure, NodeId, wire};
 use state::MetaState;
@@ -12,10 +11,10 @@ use crate::planning::capacity::{layout, layout_of, of_profiles, to_numbers};
 /// A node with slots counts for the rack that its label names. If that is wrong, a rebalance would crowd the node's real rack.
 pub(crate) fn doubtful_label(state: &MetaState) -> Option<Failure> {
     let map = state.map();
-    let mut waiting = map.disks().values().filter(|disk| disk.duty_reason == UNCONFIRMED);
+    let mut waiting = map.disks().values().filter(|disk| disk.awaits_confirmation());
     let node = waiting.find(|disk| map.groups_on(disk.id).next().is_some())?.node;
     let sentence = format!(
-        "node {node} has data, and {UNCONFIRMED}: correct them, or type `clusterctl node confirm {node}`"
+        "node {node} has data, and its site and rack are not confirmed: correct them, or type `clusterctl node confirm {node}`"
     );
     Some(Failure::new(proto::ErrorCode::NoLegalPlace, sentence))
 }

@@ -65,10 +65,9 @@ impl MetaState {
             }
             Change::RetireSealingKeys(_) => (true, "retiring a sealing key"),
             Change::DeleteTenant(_) => (true, "deleting a tenant"),
-            Change::DeleteBucket(delete) => (
-                self.bucket(&delete.tenant, &delete.bucket).is_ok_and(|bucket| bucket.lock.is_some()),
-                "deleting a bucket with object lock",
-            ),
+            Change::DeleteBucket(delete) => {
+                (self.has_object_lock(&delete.tenant, &delete.bucket), "deleting a bucket with object lock")
+            }
             Change::SetBucketLock(set) => {
                 (self.weakens_bucket_lock(set), "this change of a bucket's object lock")
             }

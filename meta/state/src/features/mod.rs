@@ -9,6 +9,7 @@
 //! | [`status`], [`can_stop`] | the queries of operators about redundancy |
 //! | [`expiry`] | objects and uploads that the rules of their bucket end |
 //! | [`deletion`] | the task that deletes a bucket with all its objects |
+//! | [`later_settings`] | the guard that keeps an intruder's settings off restored files |
 //! | [`restore`], [`undelete`] | a tenant or single files return to an earlier time |
 //! | [`recode`], [`profile_changes`] | stored data and buckets get another erasure code |
 //! | [`keys`] | new keys of tenants, rotation and erasure |
@@ -20,6 +21,7 @@ pub mod deletion;
 pub mod expiry;
 pub mod get;
 pub mod keys;
+pub mod later_settings;
 pub mod list;
 pub mod open_put;
 pub mod portal;

@@ -196,7 +196,7 @@ impl GuardLayer {
     fn actor(&self, tx: &Tx<'_>, action: &Action, tenant: &str) -> wire::Actor {
         let of_cluster = |identity: String| wire::Actor { identity, ..Default::default() };
         match action {
-            Action::Expire(_) => of_cluster("expiry rules".to_owned()),
+            Action::Expire(_) => of_cluster(wire::Actor::EXPIRY_RULES.to_owned()),
             Action::Clear(clear) => of_cluster(format!("task {}", clear.task)),
             _ if self.access_key_rows().get(&tx.access_key).is_some_and(|key| key.tenant == tenant) => {
                 wire::Actor { access_key: tx.access_key.clone(), ..Default::default() }

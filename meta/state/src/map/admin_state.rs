@@ -31,8 +31,7 @@ impl MapLayer {
         for disk in disks {
             let disk = self.map.disks().get(disk).filter(|disk| disk.duty != AdminState::Retired);
             let Some(mut disk) = disk.cloned() else { continue };
-            let awaits_label =
-                self.level() >= proto::Level::TOPOLOGY && disk.duty_reason == placement::labels::UNCONFIRMED;
+            let awaits_label = self.level() >= proto::Level::TOPOLOGY && disk.awaits_confirmation();
             if disk.duty == duty && !awaits_label {
                 continue;
             }

@@ -80,7 +80,7 @@ impl MapLayer {
     fn has_doubtful_label(&self, node: &Node) -> bool {
         let is_confirmed = |node: &&Node| {
             self.map.disks_of(node.id).any(|disk| disk.duty == AdminState::InService)
-                && self.map.disks_of(node.id).all(|disk| disk.duty_reason != UNCONFIRMED)
+                && self.map.disks_of(node.id).all(|disk| !disk.awaits_confirmation())
         };
         let known = Vec::from_iter(
             self.map
@@ -96,13 +96,16 @@ impl MapLayer {
 
     /// Takes the disks of a node with a doubtful label out of service, until an operator confirms the label or corrects it.
     fn await_confirmation(&mut self, tx: &mut Tx<'_>, node: NodeId, is_doubtful: bool) -> Result<()> {
-        let changes = |disk: &&Disk| match is_doubtful {
-            true => disk.duty == AdminState::InService,
-            false => disk.duty_reason == UNCONFIRMED && self.tasks.of_disk(disk.id).is_none(),
-        };
-        let disks = Vec::from_iter(self.map.disks_of(node).filter(changes).map(|disk| disk.id));
         let (duty, reason) =
             if is_doubtful { (AdminState::Draining, UNCONFIRMED) } else { (AdminState::InService, "") };
+        let changes = |disk: &&Disk| {
+            if is_doubtful {
+                disk.duty == AdminState::InService
+            } else {
+                disk.awaits_confirmation() && self.tasks.of_disk(disk.id).is_none()
+            }
+        };
+        let disks = Vec::from_iter(self.map.disks_of(node).filter(changes).map(|disk| disk.id));
         self.set_duty(tx, &disks, duty, reason)
     }
 

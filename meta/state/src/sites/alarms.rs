@@ -24,8 +24,8 @@ const CLOCKS_APART_MS: u64 = HOUR_MS;
 const RECORD_BYTES_PER_DAY: u64 = 256 << 10;
 /// The newest rows of a key among which the replaced version is looked for.
 const TOP_ROWS_MAX: usize = 8;
-/// Each conflict about a lock has these words.
-const LOST_LOCK: &str = "its retention in COMPLIANCE mode";
+/// The stored mark of a conflict about a lock. The conflict has no other field for its kind, so these words are a part of the format.
+pub(crate) const LOST_LOCK: &str = "its retention in COMPLIANCE mode";
 
 impl SiteLayer {
     fn today(&self) -> u64 {

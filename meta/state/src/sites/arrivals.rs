@@ -229,6 +229,12 @@ impl SiteLayer {
         let keys: BTreeSet<_> =
             import.added.iter().flat_map(|it| &it.row).map(|row| &row.object().key).collect();
         check_batch(&import.added, import.added.len(), keys.len())?;
+        // While versioning is suspended, each imported version of a key would replace the one before.
+        let is_suspended = bucket.versioning() == Versioning::Suspended;
+        if is_suspended && !import.is_restore && self.level() >= proto::Level::RULES_FOR_ALL {
+            let sentence = format!("the versioning of {of} is suspended: enable it, and import again");
+            return Err(refuse(ErrorCode::WrongBucketState, sentence));
+        }
         let (id, now_ms) = (BucketId(bucket.id), tx.now.as_millis());
         let (mut checked, mut comes, mut goes) = (Vec::new(), Usage::default(), Usage::default());
         for mut arrival in import.added {

@@ -16,7 +16,7 @@
 //! | [`points`], [`purge`] | points are completed, and expire |
 //! | [`follow`], [`take_over`] | a cluster's buckets become points, and points become buckets |
 
-mod alarms;
+pub(crate) mod alarms;
 mod arrivals;
 mod drills;
 pub(crate) mod feed;

@@ -282,6 +282,11 @@ impl TenantLayer {
         }
     }
 
+    /// False for a bucket that does not exist.
+    pub(crate) fn has_object_lock(&self, tenant: &str, bucket: &str) -> bool {
+        self.bucket(tenant, bucket).is_ok_and(|bucket| bucket.lock.is_some())
+    }
+
     pub(crate) fn profiles_of(&self, bucket: &wire::BucketRow) -> WriteProfiles {
         let is_valid = |id: &ProfileId| {
             self.totals.cluster_time_ms < bucket.former_profile_until_ms

@@ -66,7 +66,9 @@ fn sessions(replica: &Replica) -> Vec<wire::PortalSessionRow> {
 
 fn act(draw: &Draw<'_>, bucket: String) -> Call {
     match draw.draws.below(22) {
-        16..18 => Call::Undelete(message!(PortalUndelete { bucket })),
+        16 => Call::Undelete(message!(PortalUndelete { bucket })),
+        // Each setting of the bucket is later than this time.
+        17 => Call::Undelete(message!(PortalUndelete { bucket, as_of_ms: 1u64 })),
         18 => Call::DeleteBucket(bucket),
         19.. => Call::SetBucket(settings(draw, bucket)),
         0 => Call::SignOut(Default::default()),

@@ -124,11 +124,7 @@ impl Server {
         let owner = data.ancestors().find_map(|path| fs::metadata(path).ok());
         let done = async {
             let prepared = prepare(OsKvs::new(Some(data.clone())), id).await.map_err(|error| {
-                if format!("{error:#}").contains("is in use") {
-                    error.context("stop this metadata server first")
-                } else {
-                    error
-                }
+                if is_locked(&error) { error.context("stop this metadata server first") } else { error }
             })?;
             self.finish(session, &host, id, prepared).await
         };
@@ -310,4 +306,11 @@ fn hand_over(path: &Path, owner: &fs::Metadata) -> std::io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Whether another process has a store open.
+fn is_locked(error: &anyhow::Error) -> bool {
+    error
+        .downcast_ref::<std::io::Error>()
+        .is_some_and(|error| error.kind() == std::io::ErrorKind::ResourceBusy)
 }

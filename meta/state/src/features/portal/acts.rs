@@ -107,10 +107,11 @@ fn carry_out_act(
         Call::SetBucket(set) => return set_own_bucket(state, tx, &tenant, set, act),
         Call::DeleteBucket(bucket) => {
             check_no_restore(state, &tenant)?;
+            check_needs_no_approval(state, &tenant, bucket)?;
             Action::DeleteBucket(wire::DeleteBucket { tenant, bucket: bucket.clone(), ..Default::default() })
         }
         Call::Undelete(asked) => {
-            return undelete_for_member(state, tx, &tenant, &asked.bucket, &act.versions);
+            return undelete_for_member(state, tx, &tenant, asked, &act.versions);
         }
         Call::CreateKey(_) => return add_own_key(state, tx, roster, person, act, None),
         Call::ReplaceKey(replace) => return add_own_key(state, tx, roster, person, act, Some(&replace.id)),
@@ -118,7 +119,7 @@ fn carry_out_act(
             own_key(state, &tenant, id)?;
             Action::DeleteAccessKey(wire::DeleteAccessKey { id: id.clone(), ..Default::default() })
         }
-        Call::Invite(_) => return Ok(invite(tx, roster, person, act)?),
+        Call::Invite(_) => return Ok(invite(state, tx, roster, person, act)?),
         Call::RemovePerson(id) => return Ok(remove_person(roster, id)?),
         Call::StartRestore(restore) => {
             if state.level() >= proto::Level::HISTORIES {
@@ -137,6 +138,19 @@ fn carry_out_act(
         _ => return Err(PortalProblem::Invalid.because("the call is not a change").into()),
     };
     Ok(run_command(state, tx, action)?)
+}
+
+/// A bucket that is made again has lost its default retention. So under the two-person rule, no single person deletes a bucket
+/// with object lock, not even an empty one.
+fn check_needs_no_approval(state: &SiteLayer, tenant: &str, bucket: &str) -> Result<(), PortalRefusal> {
+    let needs_two_persons =
+        state.level() >= proto::Level::RULES_FOR_ALL && state.safeguards().needs_two_persons;
+    if needs_two_persons && state.has_object_lock(tenant, bucket) {
+        return Err(
+            PortalProblem::Forbidden.because("deleting a bucket with object lock takes two operators")
+        );
+    }
+    Ok(())
 }
 
 /// Carries out one of the few commands that the portal may cause. It passes the same guards as a client's command.
@@ -261,6 +275,7 @@ fn check_own_restore(
 }
 
 fn invite(
+    state: &SiteLayer,
     tx: &Tx<'_>,
     roster: &mut PortalRoster,
     person: &str,
@@ -271,7 +286,7 @@ fn invite(
             "the tenant has invited {INVITATIONS_PER_DAY} people today: wait until midnight UTC"
         )));
     }
-    roster::invite(roster, act.invitation.clone().unwrap_or_default(), person, tx.now)?;
+    roster::invite(roster, act.invitation.clone().unwrap_or_default(), person, tx.now, state.level())?;
     roster.invited += 1;
     Ok(())
 }

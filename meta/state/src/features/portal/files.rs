@@ -4,11 +4,12 @@ use env::{KvRead, StorageError};
 use icu_normalizer::DecomposingNormalizerBorrowed;
 use proto::limits::KEY_BYTES_MAX;
 use proto::wire::{self, ObjectRow, PortalFile, PortalProblem, TenantRow};
-use proto::{BucketId, ObjectKey, TenantId};
+use proto::{BucketId, Level, ObjectKey, TenantId};
 
 use super::PortalResult;
 use crate::db::tables as t;
 use crate::db::tx::{Tx, row};
+use crate::features::later_settings;
 use crate::features::portal::acts::check_no_restore;
 use crate::features::undelete::{self, History, find_deleted_since};
 use crate::sites::SiteLayer;
@@ -126,12 +127,14 @@ pub(super) fn undelete_for_member(
     state: &mut SiteLayer,
     tx: &mut Tx<'_>,
     tenant: &str,
-    bucket: &str,
+    asked: &wire::PortalUndelete,
     versions: &[wire::Restorable],
 ) -> PortalResult<()> {
+    let bucket = asked.bucket.as_str();
     state.check_writable(tenant, false)?;
     check_no_restore(state, tenant)?;
     let id = BucketId(state.bucket(tenant, bucket)?.id);
+    check_no_later_settings(state, tx, tenant, asked)?;
     let comes = versions.iter().fold(Usage::default(), |sum, version| sum.plus(Usage::object(version.size)));
     state.check_quota(id, comes, || {
         versions.iter().try_fold(Usage::default(), |sum, version| {
@@ -150,6 +153,25 @@ pub(super) fn undelete_for_member(
         return Err(PortalProblem::NotFound.because("the files have changed meanwhile: look again").into());
     }
     Ok(state.count_own_undelete(tx, tenant)?)
+}
+
+/// An operator may accept later settings. Members may not, and restore into a new bucket instead.
+fn check_no_later_settings(
+    state: &SiteLayer,
+    tx: &Tx<'_>,
+    tenant: &str,
+    asked: &wire::PortalUndelete,
+) -> PortalResult<()> {
+    let names_a_time = asked.version == 0 && asked.as_of_ms != 0;
+    if !names_a_time || state.level() < Level::RULES_FOR_ALL {
+        return Ok(());
+    }
+    if later_settings::since(state, tx, tenant, &asked.bucket, asked.as_of_ms)?.is_empty() {
+        return Ok(());
+    }
+    let sentence = "after that time, the bucket got a setting that would delete, lock or publish the restored files: \
+        restore into a new bucket";
+    Err(PortalProblem::LaterSettings.because(sentence).into())
 }
 
 fn current(kv: &dyn KvRead, bucket: BucketId, key: &[u8]) -> Result<Option<ObjectRow>, StorageError> {

@@ -41,7 +41,7 @@ pub(crate) fn manage_portal(
             None => PortalRoster { tenant, ..Default::default() },
         };
         let before = roster.clone();
-        let entry = change_roster(tx, &mut roster, order.clone())?;
+        let entry = change_roster(tx, &mut roster, order.clone(), state.level())?;
         record_in_portal(state, tx, &mut roster, None, entry)?;
         let fewer = |before: usize, after| u32::try_from(before.saturating_sub(after)).unwrap_or_default();
         removed.members += fewer(before.members.len(), roster.members.len());
@@ -58,12 +58,12 @@ pub(crate) fn manage_portal(
     Ok(Outcome::ManagePortal(removed))
 }
 
-fn change_roster(tx: &Tx<'_>, roster: &mut PortalRoster, order: Order) -> Result<Entry> {
+fn change_roster(tx: &Tx<'_>, roster: &mut PortalRoster, order: Order, level: proto::Level) -> Result<Entry> {
     let operator = tx.caller.clone().unwrap_or_default().identity;
     match order {
         Order::Invite(invitation) => {
             let entry = Entry::of_invitation(&invitation);
-            roster::invite(roster, invitation, &operator, tx.now)?;
+            roster::invite(roster, invitation, &operator, tx.now, level)?;
             Ok(entry)
         }
         Order::Remove(id) => {

@@ -2,7 +2,7 @@
 
 use env::{KvRead, StorageError};
 use proto::limits::DAY_MS;
-use proto::portal::{CLOCK_LEAD_MS_MAX, FIELD_BYTES_MAX, INVITATION_MS, check_person};
+use proto::portal::{CLOCK_LEAD_MS_MAX, FIELD_BYTES_MAX, INVITATION_MS, check_new_name, check_person};
 use proto::wire::{PortalInvitation, PortalProblem, PortalRefusal, PortalRole, PortalRoster};
 use proto::{Level, Timestamp};
 
@@ -88,7 +88,13 @@ pub(super) fn invite(
     invitation: PortalInvitation,
     invited_by: &str,
     now: Timestamp,
+    level: Level,
 ) -> Result<(), PortalRefusal> {
+    // `invited_by` holds the name of a member or that of an operator, so the two must not look alike.
+    if level >= Level::RULES_FOR_ALL {
+        check_new_name(&invitation.name)
+            .map_err(|error| PortalProblem::Invalid.because(error.to_string()))?;
+    }
     check_new(roster, &invitation.id, &invitation.name, invitation.role(), &invitation.proof)?;
     let life_ms = invitation.expires_ms.saturating_sub(now.as_millis());
     if invitation.tenant != roster.tenant || !(1..=INVITATION_MS + CLOCK_LEAD_MS_MAX).contains(&life_ms) {

@@ -237,7 +237,7 @@ pub(super) fn remember_restored(
     step: &Step<'_>,
     before: BucketState,
 ) -> Result<()> {
-    let actor = wire::Actor { identity: "a restore".to_owned(), ..Default::default() };
+    let actor = wire::Actor { identity: wire::Actor::RESTORE.to_owned(), ..Default::default() };
     let detail = wire::Restore { bucket: step.progress.bucket.clone(), ..step.restore.clone() }.to_string();
     let event = history::event(tx, actor, "restore", &detail);
     state.remember_bucket_state(tx, &step.restore.tenant, step.target(), before, &event).map(drop)

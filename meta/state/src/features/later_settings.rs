@@ -1,0 +1,71 @@
+//! The guard that keeps an intruder's settings off restored files.
+//!
+//! A restored file is a new version, so the present settings of its bucket apply to it. An intruder who has set an expiry rule, a
+//! default retention or a policy would thus delete, lock or publish all that the tenant gets back. So whoever returns files to
+//! an earlier time first asks for the settings that were made after that time.
+
+use proto::public::Exposure;
+use proto::wire::{Bucket, DefaultRetention, ExpiryRule};
+
+use crate::db::error::Result;
+use crate::db::tables as t;
+use crate::db::tx::Tx;
+use crate::versions::VersionLayer;
+use crate::versions::history::BucketState;
+
+/// A setting of a bucket that acts on each new version.
+#[derive(Clone, Debug, PartialEq)]
+pub enum AppliedSetting {
+    /// Locks the version.
+    DefaultRetention(DefaultRetention),
+    /// Deletes the version later.
+    ExpiryRule(ExpiryRule),
+    /// Lets everyone read the version.
+    PublicAccess(Exposure),
+}
+
+/// The settings of a bucket that lock, delete or publish a new version.
+pub fn applied(bucket: &Bucket) -> Vec<AppliedSetting> {
+    let mut settings = Vec::new();
+    if let Some(retention) = bucket.default_retention() {
+        settings.push(AppliedSetting::DefaultRetention(retention));
+    }
+    for rule in bucket.deleting_rules() {
+        settings.push(AppliedSetting::ExpiryRule(rule.clone()));
+    }
+    if bucket.is_public() {
+        settings.push(AppliedSetting::PublicAccess(bucket.exposure()));
+    }
+    settings
+}
+
+/// The applied settings that a bucket has now, and did not have then. `then` is `None` if the bucket did not exist.
+pub fn between(then: Option<&Bucket>, now: &Bucket) -> Vec<AppliedSetting> {
+    let known = then.map(applied).unwrap_or_default();
+    // The setting of a gateway has no history, and no intruder can have made it.
+    let mut later = applied(&Bucket { is_open_at_gateway: false, ..now.clone() });
+    later.retain(|setting| !known.contains(setting));
+    later
+}
+
+/// The applied settings that a bucket has got after this time, according to its history.
+pub(crate) fn since(
+    state: &VersionLayer,
+    tx: &Tx<'_>,
+    tenant: &str,
+    bucket: &str,
+    time_ms: u64,
+) -> Result<Vec<AppliedSetting>> {
+    let Some(before_change) = state.first_after(tx, &t::bucket_history(tenant, bucket), time_ms)? else {
+        return Ok(Vec::new());
+    };
+    let describe = |bucket: BucketState| {
+        let row = bucket.row?;
+        Some(state.describe_settings(&row, bucket.settings.unwrap_or_default()))
+    };
+    let then = describe(BucketState { row: before_change.bucket, settings: before_change.settings });
+    match describe(state.bucket_state(tx, tenant, bucket)?) {
+        Some(now) => Ok(between(then.as_ref(), &now)),
+        None => Ok(Vec::new()),
+    }
+}
