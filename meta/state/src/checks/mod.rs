@@ -4,7 +4,7 @@
 //! command, never with the cluster. `MapLayer::put_group` checks the changes of groups when they are made.
 //!
 //! A command that would break an invariant is a bug, or has met a damaged store. Nothing of it is written. The leader finds that in
-//! the [trial](meta::raft::trial), and does not propose the command. The message has the number of the invariant and the values.
+//! its trial, and does not propose the command. The message has the number of the invariant and the values.
 //! `docs/invariants.md` explains each number.
 //!
 //! [`verify`] checks the same invariants from all rows, for tests and the simulator. [`snapshot`] checks that commands could have led
