@@ -54,7 +54,7 @@ fn add_tag(cluster: &mut Cluster) {
 
 /// Stores the file `a`. Returns a later time, which lies before the next command.
 fn store_file(cluster: &mut Cluster) -> u64 {
-    cluster.store("a", 100);
+    cluster.store("a", 100_000);
     cluster.pass(10);
     let as_of_ms = cluster.now_ms;
     cluster.pass(10);
@@ -63,7 +63,7 @@ fn store_file(cluster: &mut Cluster) -> u64 {
 
 /// Overwrites the file, and lets a member go back to the time. Returns the refusal, and the size that the file has afterwards.
 fn go_back(cluster: &mut Cluster, member: &PortalSession, as_of_ms: u64) -> (Option<Problem>, u64) {
-    cluster.store("a", 200);
+    cluster.store("a", 200_000);
     let versions = cluster.undeletion(as_of_ms).versions;
     let undelete = Call::Undelete(message!(PortalUndelete, bucket: "b", as_of_ms: as_of_ms));
     let problem = cluster.problem(PortalAct { versions, ..act(member, undelete) });
@@ -74,7 +74,7 @@ fn go_back(cluster: &mut Cluster, member: &PortalSession, as_of_ms: u64) -> (Opt
 #[test]
 fn the_portal_stops_at_later_settings() {
     for intrusion in [add_expiry_rule, add_default_retention, publish] {
-        for (level, expected) in LEVELS.into_iter().zip([(None, 100), (Some(Problem::LaterSettings), 200)]) {
+        for (level, expected) in LEVELS.into_iter().zip([(None, 100_000), (Some(Problem::LaterSettings), 200_000)]) {
             let (mut cluster, chief) = cluster_at(level);
             let as_of_ms = store_file(&mut cluster);
             intrusion(&mut cluster);
@@ -89,7 +89,7 @@ fn earlier_and_harmless_settings_do_not_stop_the_portal() {
     add_expiry_rule(&mut cluster);
     let as_of_ms = store_file(&mut cluster);
     add_tag(&mut cluster);
-    assert_eq!(go_back(&mut cluster, &chief, as_of_ms), (None, 100));
+    assert_eq!(go_back(&mut cluster, &chief, as_of_ms), (None, 100_000));
 }
 
 #[test]
