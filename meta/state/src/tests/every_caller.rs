@@ -74,7 +74,9 @@ fn go_back(cluster: &mut Cluster, member: &PortalSession, as_of_ms: u64) -> (Opt
 #[test]
 fn the_portal_stops_at_later_settings() {
     for intrusion in [add_expiry_rule, add_default_retention, publish] {
-        for (level, expected) in LEVELS.into_iter().zip([(None, 100_000), (Some(Problem::LaterSettings), 200_000)]) {
+        for (level, expected) in
+            LEVELS.into_iter().zip([(None, 100_000), (Some(Problem::LaterSettings), 200_000)])
+        {
             let (mut cluster, chief) = cluster_at(level);
             let as_of_ms = store_file(&mut cluster);
             intrusion(&mut cluster);
