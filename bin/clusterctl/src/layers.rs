@@ -126,16 +126,19 @@ fn cycles_are_found() {
     assert!(of(&[("a", "b"), ("b", "c"), ("c", "d")]).is_empty());
 }
 
-/// Neither the top modules nor the modules of `shared` import each other in a cycle.
+/// In no folder do the modules import each other in a cycle.
 #[test]
 fn imports_form_no_cycle() {
-    for parent in [Vec::new(), vec!["shared".to_owned()]] {
+    assert!(graph(&[]).values().any(|imports| !imports.is_empty()), "the search for imports is broken");
+    let folders = files(Path::new("src"))
+        .into_iter()
+        .filter(|file| file.ends_with("mod.rs") || file.ends_with("main.rs"));
+    for parent in folders.map(|file| module_of(&file)) {
         let graph = graph(&parent);
-        assert!(graph.values().any(|imports| !imports.is_empty()), "the search for imports is broken");
         let cycle = cycle(graph);
         assert!(
             cycle.is_empty(),
-            "each of these modules imports the next, and the last the first: {cycle:?}"
+            "each of these modules imports the next, and the last the first: {cycle:?} in {parent:?}"
         );
     }
 }

@@ -13,6 +13,7 @@ mod content;
 mod interrupt;
 mod load;
 mod measured;
+mod numbers;
 mod plot;
 mod report;
 mod room;

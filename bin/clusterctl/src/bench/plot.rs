@@ -42,7 +42,7 @@ pub(super) fn draw(title: &str, points: &[Point]) -> String {
 }
 
 fn ms(us: u64) -> f64 {
-    super::measured::ratio(us, 1000)
+    super::numbers::ratio(us, 1000)
 }
 
 fn panel(svg: &mut String, top: f64, name: &str, times: &[f64], lines: &[Line<'_>]) {

@@ -9,7 +9,8 @@ use serde::Serialize;
 
 use super::arguments::Plan;
 use super::load::Outcome;
-use super::measured::{Failed, Kind, Succeeded, ratio, rounded};
+use super::measured::{Failed, Kind, Succeeded};
+use super::numbers::{ratio, rounded};
 use super::timeline::{Point, PointJson};
 use super::usage::Usage;
 use crate::shared::json::ErrorJson;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use super::measured::{ratio, rounded, span_histogram};
+use super::numbers::{ratio, rounded, span_histogram};
 
 /// Maximum number of spans. When more are needed, each two neighbours are merged into a span of twice the length.
 const SPANS_MAX: usize = 240;
