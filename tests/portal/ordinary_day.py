@@ -52,6 +52,21 @@ class OrdinaryDay(unittest.TestCase):
         self.person.get("").expect(text="No alarm")
         self.person.get("history").expect(text="Restore of files")
 
+    def test_a_folder_does_not_come_back_under_a_later_setting(self):
+        self.person.new_bucket()
+        program = self.program()
+        program.put_object(Bucket="files", Key="a", Body="private")
+        intact = moment()
+        program.put_object(Bucket="files", Key="a", Body="encrypted")
+        self.person.post("buckets/public", name="files", public="everyone", confirms="yes").expect(303)
+        self.person.post("files/folder", **intact, bucket="files").expect(409, "Restore into a new bucket")
+        self.assertEqual(self.contents(program), {"a": "encrypted"})
+        preview = self.person.post("emergency/preview", **intact, bucket="files", mode="copy", into="copy").expect()
+        self.person.post("emergency/restore", **preview.fields).expect(303)
+        eventually("the restore ends", lambda: "Finished" in self.person.get("emergency").text)
+        self.assertEqual(self.contents(program, "copy"), {"a": "private"})
+        Visitor().send("GET", f"{S3}/{self.tenant}_copy/a").expect(403)
+
     def test_a_restore_stops_at_a_freeze_and_at_the_quota(self):
         self.person.new_bucket()
         program = self.program()
