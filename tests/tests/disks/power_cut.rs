@@ -32,6 +32,8 @@ const CHANGES: u64 = 120;
 /// Capacity of the disk. The test writes several times this amount, so that segments are reused.
 const LIMIT_BYTES: u64 = 12 << 20;
 const SEGMENT_BYTES: u64 = 512 << 10;
+/// How often a writer repeats a put that a full disk has refused.
+const FULL_ATTEMPTS_MAX: u32 = 500;
 /// Number of the shard that is put after a cut, to check that the store continues to work.
 const AFTERWARDS: u64 = 1_000_000;
 
@@ -127,12 +129,24 @@ async fn change(store: Store, promises: Arc<Promises>, recorder: Recorder, write
                 None
             }
             None => {
-                put(&store, number, version).await.expect("put");
+                put_when_there_is_room(&store, number, version).await.expect("put");
                 Some(version)
             }
         };
         promises.add(number, Change { to: *now, began, acked: recorder.position() });
     }
+}
+
+/// The disk is small, and large shards leave much of a segment unused. So it is rightly full when many writers put such shards at
+/// once. Their deletes then make room again.
+async fn put_when_there_is_room(store: &Store, number: u64, version: u64) -> Result<(), StoreError> {
+    for _ in 0..FULL_ATTEMPTS_MAX {
+        match put(store, number, version).await {
+            Err(StoreError::Full { .. }) => tokio::time::sleep(10 * FLUSH).await,
+            result => return result,
+        }
+    }
+    put(store, number, version).await
 }
 
 async fn put(store: &Store, number: u64, version: u64) -> Result<(), StoreError> {
