@@ -25,7 +25,7 @@ pub struct Planned {
 ///
 /// # Errors
 ///
-/// Those of [`MetaState::find_goal`].
+/// Those of [`find_goal`](state::map::MapLayer::find_goal).
 pub fn plan(state: &MetaState, begin: &wire::BeginTask, fills: &Fills) -> Result<Planned, Error> {
     let (goal, found) = state.find_goal(begin)?;
     let (plan, refused) = match (goal, &found) {

@@ -80,7 +80,7 @@ impl MetaState {
     /// # Errors
     ///
     /// Those of the store. `Corrupt` or `Invalid` when rows contradict each other or the command would break an
-    /// [invariant](invariants). Memory may then be changed only in part: the caller must drop this copy of the state, and `pending`.
+    /// [invariant](crate::checks). Memory may then be changed only in part: the caller must drop this copy of the state, and `pending`.
     pub fn apply(
         &mut self,
         kv: &dyn KvRead,

@@ -91,8 +91,8 @@ impl GlobalLayer {
         &self.totals
     }
 
-    /// Cluster time: the latest time that a leader has claimed, within the limit of [`guards::time`]. It falls only when
-    /// wrong clocks are undone.
+    /// Cluster time: the latest time that a leader has claimed, within the limit of [`guards::time`](crate::guards::time).
+    /// It falls only when wrong clocks are undone.
     pub fn cluster_time(&self) -> Timestamp {
         Timestamp::from_millis(self.totals.cluster_time_ms)
     }

@@ -1,7 +1,7 @@
 //! The cluster keeps the rules of its manual, as the [model](crate::model) states them.
 //!
-//! The model judges the committed log of each run, entry by entry. [`guests`] add random commands to that log during the faults.
-//! [`journey`] continues copies of the metadata with many more commands, and over months of cluster time.
+//! The model judges the committed log of each run, entry by entry. `guests` add random commands to that log during the faults.
+//! `journey` continues copies of the metadata with many more commands, and over months of cluster time.
 
 mod guests;
 mod journey;
