@@ -59,12 +59,8 @@ pub(crate) fn since(
     let Some(before_change) = state.first_after(tx, &t::bucket_history(tenant, bucket), time_ms)? else {
         return Ok(Vec::new());
     };
-    let describe = |bucket: BucketState| {
-        let row = bucket.row?;
-        Some(state.describe_settings(&row, bucket.settings.unwrap_or_default()))
-    };
-    let then = describe(BucketState { row: before_change.bucket, settings: before_change.settings });
-    match describe(state.bucket_state(tx, tenant, bucket)?) {
+    let then = BucketState { row: before_change.bucket, settings: before_change.settings }.describe(state);
+    match state.bucket_state(tx, tenant, bucket)?.describe(state) {
         Some(now) => Ok(between(then.as_ref(), &now)),
         None => Ok(Vec::new()),
     }

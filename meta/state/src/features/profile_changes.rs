@@ -68,7 +68,7 @@ pub(crate) fn set_bucket_profile(
     if let Some((task, _)) =
         recode::conversions(state).find(|(_, conversion)| conversion.empties(bucket, profile))
     {
-        let sentence = format!("{} would undo this change: wait for its end, or cancel it", task);
+        let sentence = format!("{task} would undo this change: wait for its end, or cancel it");
         return Err(refuse(ErrorCode::WrongBucketState, sentence));
     }
     if let Some(former) = former.filter(|former| *former != profile) {
@@ -111,7 +111,7 @@ fn user_of(state: &SiteLayer, id: ProfileId) -> Option<String> {
     if let Some((task, _)) =
         recode::conversions(state).find(|(_, it)| it.to == id || it.source == Source::Profile(id))
     {
-        return Some(format!("{} has not ended", task));
+        return Some(format!("{task} has not ended"));
     }
     if state.profile_of_copies() == Some(id) {
         return Some("this vault stores its copies with it".to_owned());

@@ -1,6 +1,6 @@
 //! Watches each change of a tenant, from level 3 on. `docs/protection.md` describes the effects for operators.
 //!
-//! An intruder uses the same commands as the tenant's programs, so no single handler can be trusted to notice him. Instead, each
+//! An intruder uses the same commands as the tenant's programs, so no single handler can be trusted to notice an attack. Instead, each
 //! handler runs between two steps. [`begin_watch`](GuardLayer::begin_watch) asks the [freeze](super::freeze).
 //! [`end_watch`](GuardLayer::end_watch) keeps the replaced settings, and counts the [activity](super::activity) and the
 //! [losses](super::losses). So an alarm or a limit takes effect in the same entry of the log, on all servers.

@@ -109,7 +109,8 @@ fn a_member_does_not_get_around_the_second_operator() {
 fn a_member_is_not_named_like_an_operator() {
     for (level, expected) in LEVELS.into_iter().zip([None, Some(Problem::Invalid)]) {
         let (mut cluster, chief) = cluster_at(level);
-        let (role, end_ms) = (PortalRole::Member, cluster.now_ms + DAY_MS);
+        let role = PortalRole::Member;
+        let end_ms = cluster.now_ms + DAY_MS;
         let invitation = message!(PortalInvitation, id: "1", name: "operator/carol", tenant: "t", role: role, expires_ms: end_ms);
         let invite =
             PortalAct { invitation: Some(invitation), ..act(&chief, Call::Invite(Default::default())) };
@@ -127,6 +128,13 @@ fn an_import_stops_while_versioning_is_suspended() {
             message!(Arrival, row: wire::CopyRow::from(message!(Object, key: "a", modified_ms: 1_u64)));
         let id = cluster.command_id();
         let import = message!(ImportVersions, command_id: id, tenant: "t", bucket: "b", added: [arrival]);
-        assert_eq!(cluster.send("operator/carol", Action::ImportVersions(import)), expected);
+        assert_eq!(cluster.send("operator/carol", Action::ImportVersions(import.clone())), expected);
+
+        // The refusal advises to enable versioning, and to import again.
+        if expected.is_some() {
+            set_versioning(&mut cluster, Versioning::Enabled);
+            let again = wire::ImportVersions { command_id: cluster.command_id(), ..import };
+            assert_eq!(cluster.send("operator/carol", Action::ImportVersions(again)), None);
+        }
     }
 }

@@ -24,6 +24,14 @@ pub(crate) struct BucketState {
     pub(crate) settings: Option<wire::BucketSettings>,
 }
 
+impl BucketState {
+    /// The bucket as a reply shows it, if it exists.
+    pub(crate) fn describe(&self, state: &VersionLayer) -> Option<wire::Bucket> {
+        let row = self.row.as_ref()?;
+        Some(state.describe_settings(row, self.settings.clone().unwrap_or_default()))
+    }
+}
+
 pub(crate) fn event(tx: &Tx<'_>, actor: wire::Actor, act: &str, detail: &str) -> wire::Event {
     let (act, detail) = (act.to_owned(), shortened(detail, DETAIL_BYTES_MAX));
     wire::Event { time_ms: tx.now.as_millis(), actor: Some(actor), act, detail }

@@ -83,10 +83,7 @@ pub(super) fn open_bucket(
     if is_first && *then != now && restore.into.is_empty() {
         raise(&mut step.counts.buckets, !keeps_settings);
         raise(&mut step.counts.unlocked, is_unlocking);
-        let describe = |bucket: &BucketState| {
-            Some(state.describe_settings(bucket.row.as_ref()?, bucket.settings.clone().unwrap_or_default()))
-        };
-        step.changes.push(wire::BucketChange { then: describe(then), now: describe(&now) });
+        step.changes.push(wire::BucketChange { then: then.describe(state), now: now.describe(state) });
     }
     put_bucket_state(state, tx, step, now, wanted)
 }

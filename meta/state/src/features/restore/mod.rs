@@ -89,7 +89,7 @@ pub(crate) fn begin_restore(
         if matches!(&task.job, Job::Restore(running) if running.order == restore) {
             return Ok(Outcome::Task(task.to_row()));
         }
-        return Err(invalid(format!("{} is under way: wait for it, or cancel it", task)));
+        return Err(invalid(format!("{task} is under way: wait for it, or cancel it")));
     }
     check_new_restore(state, tx, &restore)?;
     let id = state.take_task_id()?;
@@ -165,7 +165,7 @@ fn check_restorable(state: &GuardLayer, tenant: &str) -> Result<()> {
         .active()
         .find(|task| matches!(task.job, Job::Deletion(_)) && task.tenant() == Some(tenant))
     {
-        let sentence = format!("{} is under way: let it end, since its versions can be restored then", task);
+        let sentence = format!("{task} is under way: let it end, since its versions can be restored then");
         return Err(refuse(ErrorCode::WrongBucketState, sentence));
     }
     state.check_counted_bytes(tenant, Sharing::Restore)?;

@@ -51,16 +51,16 @@ pub enum Job {
     Recoding(Recoding),
 }
 
-/// A number of things, and their bytes. The field that has this type names the things.
+/// How far a job is. The field that has this type names the items: slots, versions or extents.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// The things that are done.
+    /// The items that are done.
     pub done: u64,
-    /// All things, as far as they were known at the beginning.
+    /// All items, as far as they were known at the beginning.
     pub total: u64,
-    /// The bytes of those that are done.
+    /// The bytes of the items that are done.
     pub bytes_done: u64,
-    /// The bytes of all.
+    /// The bytes of all items.
     pub bytes_total: u64,
 }
 

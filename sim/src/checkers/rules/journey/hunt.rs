@@ -88,7 +88,7 @@ impl Missing {
 }
 
 impl Journey<'_> {
-    /// Founds a cluster at the level `newest` or below it, and takes about so many turns.
+    /// Founds a cluster at the level `newest` or below it, and takes about `turns` turns.
     pub(super) fn hunt(&mut self, newest: Level, turns: usize) -> Checked {
         self.found(newest.number())?;
         (0..turns).try_for_each(|_| self.hunting_turn())?;
