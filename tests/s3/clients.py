@@ -44,6 +44,23 @@ class Usual(Client):
         self.put("plain")
         self.assertEqual(len(self.rclone("lsf", f"c:{self.bucket}").splitlines()), 2)
 
+    def test_aws_gets_objects_of_archive_classes(self):
+        aws = lambda *words: self.command("aws", "--endpoint-url", ENDPOINT, "s3", *words)
+        files, bucket = {name: name.encode() for name in ["GLACIER", "DEEP_ARCHIVE", "STANDARD_IA"]}, f"s3://{self.bucket}"
+        for name, data in files.items():
+            self.put(name, data, StorageClass=name)
+        aws("cp", "--recursive", bucket, "copied")
+        aws("sync", bucket, "synced")
+        aws("cp", f"{bucket}/GLACIER", "single/")
+        self.assertEqual([self.read(folder) for folder in ["copied", "synced", "single"]], [files, files, {"GLACIER": b"GLACIER"}])
+
+    def test_s3cmd_restores_an_object_with_either_signature(self):
+        host = urllib.parse.urlsplit(ENDPOINT).netloc
+        self.put(StorageClass="GLACIER")
+        for signature in [[], ["--signature-v2"]]:
+            said = self.command("s3cmd", *signature, "--no-ssl", f"--host={host}", f"--host-bucket={host}", "restore", f"s3://{self.bucket}/k")
+            self.assertIn(f"restore: 's3://{self.bucket}/k'", said)
+
     def test_s3cmd_signs_with_version_2(self):
         files, host = {"é +.txt": b"bytes", "large": random.randbytes(6 * MIB)}, urllib.parse.urlsplit(ENDPOINT).netloc
         self.write(files)

@@ -6,7 +6,7 @@ import itertools
 import re
 import time
 
-from gateway import Case, crc32, encoded, exchange, md5, presign, send
+from gateway import Case, client, crc32, encoded, exchange, md5, new_key, presign, send
 
 DIGEST_BYTES = {"crc32": 4, "crc32c": 4, "crc64nvme": 8, "sha1": 20, "sha256": 32, "sha512": 64, "md5": 16, "xxhash64": 8, "unheard-of": 4}
 TAGGING = b"<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
@@ -84,6 +84,24 @@ class Options(Case):
         self.assertEqual((copied.get("ChecksumSHA256"), found.get("ChecksumSHA256"), found.get("StorageClass")), (digest, digest, "STANDARD_IA"))
         self.s3.copy_object(Key="k", **options)
         self.assertEqual((self.get(), self.s3.head_object(Bucket=self.bucket, Key="k")["StorageClass"]), (b"bytes", "STANDARD_IA"))
+
+    def test_an_object_of_an_archive_class_is_always_restored(self):
+        self.set_versioning()
+        version = self.put(StorageClass="DEEP_ARCHIVE")["VersionId"]
+        self.put("plain")
+        place, request = {"Bucket": self.bucket, "Key": "k"}, {"Days": 1, "GlacierJobParameters": {"Tier": "Bulk"}}
+        for found in [self.s3.head_object(**place), self.s3.get_object(**place)]:
+            self.assertEqual((found["StorageClass"], found["Restore"]), ("DEEP_ARCHIVE", 'ongoing-request="false"'))
+        self.assertNotIn("Restore", self.s3.head_object(Bucket=self.bucket, Key="plain"))
+        classes = lambda entries: [entry["StorageClass"] for entry in entries]
+        self.assertEqual(classes(self.s3.list_objects(Bucket=self.bucket)["Contents"]), ["GLACIER_IR", "STANDARD"])
+        self.assertEqual(classes(self.s3.list_object_versions(Bucket=self.bucket)["Versions"]), ["DEEP_ARCHIVE", "STANDARD"])
+        for more in [{}, {"RestoreRequest": request}, {"RestoreRequest": request, "VersionId": version}, {"Key": "plain"}]:
+            self.assertEqual(self.s3.restore_object(**{**place, **more})["ResponseMetadata"]["HTTPStatusCode"], 200, more)
+        self.refused("NoSuchKey", 404, self.s3.restore_object, Key="missing", RestoreRequest=request)
+        self.refused("NotImplemented", 501, self.s3.restore_object, Key="k", RestoreRequest={"Type": "SELECT"})
+        stranger = client(key=new_key("--preset", "backup", "--bucket", self.bucket, "--prefix", "other/"))
+        self.refused("AccessDenied", 403, stranger.restore_object, Key="k", RestoreRequest=request)
 
     def test_a_copy_has_conditions_on_its_target(self):
         self.put()

@@ -43,6 +43,8 @@ pub(super) mod reasons {
             annotation_directive;
         "Ignored: its only value asks for the status of archived objects, and no object is archived.":
             optional_object_attributes;
+        "Ignored: they describe the job of a restore and its temporary copy, and each object is always readable.":
+            days, description, glacier_job_parameters, tier;
         "Ignored: Amazon's support once issued it to enable object lock later, which needs no token here.":
             token;
         "Ignored: a cluster is one place, which has the name of whichever region a client is configured for.":

@@ -2,6 +2,7 @@
 //!
 //! Each call takes its input apart with [`fields`](fields::fields), so the compiler reports any field that is neither used nor ignored on purpose.
 
+mod archive;
 mod buckets;
 mod call;
 mod expiry;

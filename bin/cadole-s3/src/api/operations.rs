@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use s3s::{S3, S3Request, S3Response, S3Result, dto, s3_error};
 
 use super::{
-    Call, buckets, expiry, listings, locks, objects, publishing, reading, security, uploads, writing,
+    Call, archive, buckets, expiry, listings, locks, objects, publishing, reading, security, uploads, writing,
 };
 
 /// The calls, for `s3s`.
@@ -42,6 +42,7 @@ fn error_response<T: Default>(error: s3::Error) -> S3Response<T> {
 
 impl S3 for Api {
     operations! {
+        archive::restore_object(RestoreObjectInput -> RestoreObjectOutput);
         buckets::create_bucket(CreateBucketInput -> CreateBucketOutput);
         buckets::delete_bucket(DeleteBucketInput -> DeleteBucketOutput);
         buckets::head_bucket(HeadBucketInput -> HeadBucketOutput);

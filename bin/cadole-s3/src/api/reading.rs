@@ -16,7 +16,7 @@ use sync_wrapper::SyncStream;
 use super::fields::fields;
 use super::requests::{self, invalid, optional};
 use super::responses::{self, ok, set_checksum, set_encryption, set_part_checksum};
-use super::{ApiResult, Call, locks};
+use super::{ApiResult, Call, archive, locks};
 use crate::record::Record;
 use crate::text;
 
@@ -69,6 +69,7 @@ macro_rules! describe {
             object_lock_mode: facts.lock.and_then(locks::mode_of),
             object_lock_retain_until_date: facts.lock.and_then(locks::end_of),
             parts_count: part.map(|_| responses::count(facts.parts)),
+            restore: archive::restore_header(facts),
             storage_class: Some(responses::storage_class(facts))
                 .filter(|class| class != "STANDARD")
                 .map(Into::into),

@@ -130,6 +130,7 @@ static ROUTES: &[Route] = {
         route("GetObjectTagging", "GET", Object, "tagging", VERSION, Streamed),
         route("PutObjectTagging", "PUT", Object, "tagging", VERSION, Document(Some(Right::Write))),
         route("DeleteObjectTagging", "DELETE", Object, "tagging", VERSION, Streamed),
+        route("RestoreObject", "POST", Object, "restore", VERSION, Document(Some(Right::Read))),
         route("CreateMultipartUpload", "POST", Object, "uploads", &[], Streamed),
         route("ListParts", "GET", Object, "uploadId", &["max-parts", "part-number-marker"], Listing),
         route("UploadPart", "PUT", Object, "uploadId", &["partNumber"], Streamed),
@@ -150,7 +151,7 @@ const UNSUPPORTED_OF_BUCKETS: &[&str] = &[
     "metrics",
     "session",
 ];
-const UNSUPPORTED_OF_OBJECTS: &[&str] = &["annotation", "renameObject", "restore", "select", "torrent"];
+const UNSUPPORTED_OF_OBJECTS: &[&str] = &["annotation", "renameObject", "select", "torrent"];
 
 impl Route {
     /// The call that a request makes.
