@@ -1123,6 +1123,9 @@ pub struct BucketPolicy {
     pub read_prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub list_prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The keys of single objects that everyone may read, from level 5 on. A listing of several buckets has only the first one.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub read_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// The documents that readers without a signature get for a folder, and for a missing object.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

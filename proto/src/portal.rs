@@ -47,6 +47,9 @@ pub fn token_age_ms_max(level: Level) -> u64 {
 impl PortalAct {
     /// The level that the cluster must have reached.
     pub(crate) fn level(&self) -> Level {
+        if self.policy.iter().any(|policy| !policy.read_keys.is_empty()) {
+            return Level::PUBLIC_OBJECTS;
+        }
         let call = self.request.as_ref().and_then(|request| request.call.as_ref());
         let has_email = self.joins.iter().any(|member| !member.email.is_empty());
         let of_key = self.key.as_ref().map_or(Level::PORTAL, AccessKey::level_of_rights);

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use env::Env;
+use proto::ObjectKey;
 use proto::public::POLICY_BYTES_MAX;
 use proto::text::quoted;
 use proto::wire::{Bucket, BucketPolicy, Right, SetBucket, Website};
@@ -51,6 +52,9 @@ pub fn parse(bucket: &str, text: &str) -> Result<BucketPolicy> {
         prefixes.sort();
         prefixes.dedup_by(|later, kept| later.starts_with(kept));
     }
+    policy.read_keys.sort();
+    policy.read_keys.dedup();
+    policy.read_keys.retain(|key| !policy.read_prefixes.iter().any(|prefix| key.starts_with(prefix)));
     Ok(policy)
 }
 
@@ -93,7 +97,7 @@ fn add_statement(bucket: &str, statement: &Value, policy: &mut BucketPolicy) -> 
         return Err(unsupported("effect", effect, "use Allow; everything else is private already"));
     }
     check_principal(statement)?;
-    let resources = texts(statement, "Resource")?.into_iter().map(|resource| prefix_of(bucket, resource));
+    let resources = texts(statement, "Resource")?.into_iter().map(|text| Resource::parse(bucket, text));
     let resources = resources.collect::<Result<Vec<_>>>()?;
     let listed =
         statement.get("Condition").filter(|it| **it != json!({})).map(listed_prefixes).transpose()?;
@@ -108,12 +112,18 @@ fn add_statement(bucket: &str, statement: &Value, policy: &mut BucketPolicy) -> 
                 "the condition s3:prefix does not apply to {action}: use two statements"
             )));
         }
-        if !resources.iter().any(|prefix| prefix.is_some() == is("s3:GetObject")) {
+        if !resources.iter().any(|resource| resource.names_objects() == is("s3:GetObject")) {
             let objects = if is("s3:GetObject") { "/*" } else { "" };
             return Err(malformed(format!("the action {action} needs the resource {ARN}{bucket}{objects}")));
         }
         if is("s3:GetObject") {
-            policy.read_prefixes.extend(resources.iter().flatten().cloned());
+            for resource in &resources {
+                match resource {
+                    Resource::Bucket => {}
+                    Resource::Prefix(prefix) => policy.read_prefixes.push(prefix.clone()),
+                    Resource::Key(key) => policy.read_keys.push(key.clone()),
+                }
+            }
         } else if is("s3:ListBucket") {
             policy.list_prefixes.extend(listed.clone().unwrap_or_else(|| vec![Bytes::new()]));
         }
@@ -134,22 +144,37 @@ fn check_principal(statement: &Map<String, Value>) -> Result<()> {
     }
 }
 
-/// The prefix of the objects that a resource names. `None` for the bucket itself.
-fn prefix_of(bucket: &str, resource: &str) -> Result<Option<Bytes>> {
-    let wrong = || {
-        unsupported(
-            "resource",
-            resource,
-            &format!("use {ARN}{bucket}, {ARN}{bucket}/* or {ARN}{bucket}/PREFIX*"),
-        )
-    };
-    match resource.strip_prefix(ARN).and_then(|path| path.strip_prefix(bucket)).ok_or_else(wrong)? {
-        "" => Ok(None),
-        path => path
-            .strip_prefix('/')
-            .and_then(|path| literal(path.strip_suffix('*')?))
-            .map(Some)
-            .ok_or_else(wrong),
+/// The subject of a statement.
+enum Resource {
+    Bucket,
+    /// All objects with this prefix.
+    Prefix(Bytes),
+    /// The object with exactly this key.
+    Key(Bytes),
+}
+
+impl Resource {
+    fn parse(bucket: &str, text: &str) -> Result<Self> {
+        let wrong = || {
+            let remedy =
+                format!("use {ARN}{bucket}, {ARN}{bucket}/*, {ARN}{bucket}/PREFIX* or {ARN}{bucket}/KEY");
+            unsupported("resource", text, &remedy)
+        };
+        let path = text.strip_prefix(ARN).and_then(|path| path.strip_prefix(bucket)).ok_or_else(wrong)?;
+        if path.is_empty() {
+            return Ok(Self::Bucket);
+        }
+        let pattern = path.strip_prefix('/').ok_or_else(wrong)?;
+        if let Some(prefix) = pattern.strip_suffix('*') {
+            return literal(prefix).map(Self::Prefix).ok_or_else(wrong);
+        }
+        let key = literal(pattern).ok_or_else(wrong)?;
+        ObjectKey::parse(key.clone()).map_err(|_| wrong())?;
+        Ok(Self::Key(key))
+    }
+
+    fn names_objects(&self) -> bool {
+        !matches!(self, Self::Bucket)
     }
 }
 
@@ -295,11 +320,26 @@ mod tests {
                 json!({ "Action": "s3:ListBucket", "Resource": both, "Condition": folder }),
                 "listing under \"a/\"",
             ),
+            (
+                json!({ "Resource": ["arn:aws:s3:::web/c", "arn:aws:s3:::web/a/k", "arn:aws:s3:::web/a/*"] }),
+                "objects under \"a/\", single objects such as \"c\"",
+            ),
         ] {
             assert_eq!(exposure(&changes).as_deref(), Ok(expected), "{changes}");
         }
         let made = of_prefix("web", "é\"/", true).unwrap();
         assert_eq!([made.read_prefixes, made.list_prefixes], [["é\"/"], ["é\"/"]]);
+    }
+
+    /// A resource without a wildcard opens its own key, and no key that only begins with it.
+    #[test]
+    fn a_single_object_is_no_prefix() {
+        let text = of_prefix("web", "logo", false).unwrap().text.replace("logo*", "logo");
+        let exposure = parse("web", &text).unwrap().exposure();
+        assert!(exposure.covers(b"logo"));
+        for key in ["", "log", "logo.png", "logo/secret", "logo\u{ff}"] {
+            assert!(!exposure.covers(key.as_bytes()), "{key:?}");
+        }
     }
 
     /// No part of a policy is ignored, and the error names the part.
@@ -317,7 +357,10 @@ mod tests {
             (json!({ "Action": "s3:ListBucket" }), "needs the resource"),
             (json!({ "Resource": "arn:aws:s3:::website/*" }), "website"),
             (json!({ "Resource": "arn:aws:s3:::web/*.jpg" }), "*.jpg"),
-            (json!({ "Resource": "arn:aws:s3:::web/index.html" }), "index.html"),
+            (json!({ "Resource": "arn:aws:s3:::web/page?.html" }), "page?.html"),
+            (json!({ "Resource": "arn:aws:s3:::web/" }), "web/KEY"),
+            (json!({ "Resource": format!("arn:aws:s3:::web/{}", "k".repeat(1025)) }), "web/KEY"),
+            (json!({ "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::web/k" }), "needs the resource"),
             (json!({ "Resource": "arn:aws:s3:::web/${aws:username}/*" }), "aws:username"),
             (json!({ "Condition": { "IpAddress": { "aws:SourceIp": "192.0.2.0/24" } } }), "IpAddress"),
             (json!({ "Condition": { "StringLike": { "aws:Referer": "a" } } }), "aws:Referer"),

@@ -2,6 +2,7 @@
 
 import json
 import time
+import urllib.parse
 
 from gateway import FORM, Case, client, eventually, exchange, form_body, form_fields, new_key, new_tenant, operator, public_bucket, send
 
@@ -52,6 +53,26 @@ class Public(Case):
         operator("bucket", "public", self.bucket, "--withdraw")
         self.assertEqual(self.anonymous("/open/k").status, 403)
         self.refused("NoSuchBucketPolicy", 404, self.s3.get_bucket_policy)
+
+    def test_a_policy_is_narrowed_to_single_objects(self):
+        """Plane tests its rights with a policy for all objects, and then names each object that is to stay public."""
+        self.allow()
+        public = ["logo é+.png", *(f"avatars/{number:064}" for number in range(150))]
+        private = ["logo é+.png.old", "avatars/new", "secret"]
+        for key in [public[0], public[-1], *private]:
+            self.put(key)
+        status = lambda key: self.anonymous(f"/{urllib.parse.quote(key)}").status
+        self.publish()
+        self.assertEqual(status("secret"), 200)
+        narrow = json.loads(policy(self.bucket))
+        narrow["Statement"][0]["Resource"] = [f"arn:aws:s3:::{self.bucket}/{key}" for key in public]
+        self.s3.put_bucket_policy(Bucket=self.bucket, Policy=json.dumps(narrow))
+        self.assertEqual([status(key) for key in [public[0], public[-1], public[1], *private]], [200, 200, 404, 403, 403, 403])
+        self.assertEqual(self.anonymous("?list-type=2").status, 403)
+        acls = [is_public(self.s3.get_object_acl(Bucket=self.bucket, Key=key)) for key in [public[0], private[0]]]
+        self.assertEqual(acls, [True, False])
+        self.assertTrue(self.s3.get_bucket_policy_status(Bucket=self.bucket)["PolicyStatus"]["IsPublic"])
+        self.assertRegex(operator("bucket", "ls"), f'{self.bucket}.*single objects such as "{public[1]}"')
 
     def test_a_policy_outside_the_subset_is_refused_by_name(self):
         self.allow()

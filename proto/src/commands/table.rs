@@ -123,7 +123,7 @@ commands! {
         SetBucket(set) {
             call: "set-bucket" -> SetBucketReply, tenant, [Tenant, Gateway, Operator],
             handler: TenantLayer::set_bucket -> Done, id: Some(&set.command_id),
-            level: if set.is_about_publishing() { Level::PUBLISHING } else { Level::S3 },
+            level: set.level(),
             audit: Some(record("set-bucket", settings(set, context.level)).charged_to(&set.tenant, Settings)),
             approval: Approval::None,
         }

@@ -160,7 +160,7 @@ pub(super) fn settings(set: &wire::SetBucket, level: Level) -> String {
             "publishing",
             set.allows_public.map(|is_allowed| if is_allowed { "allowed" } else { "withdrawn" }),
         ),
-        named("public by policy", set.policy.as_ref().map(wire::BucketPolicy::exposure)),
+        named("public by policy", set.policy.as_ref()),
         named("index document", set.website.as_ref().map(|website| quoted(&website.index))),
         named("expiry rules", set.expiry.as_ref().map(|expiry| expiry.rules.len())),
         named("disabled", Some(off).filter(|off| *off != 0)),

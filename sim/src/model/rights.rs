@@ -164,6 +164,12 @@ pub(crate) fn level_of(action: &Action) -> u32 {
             4
         }
         A::Purge(purge) if !purge.tenants.is_empty() => 5,
+        A::SetBucket(wire::SetBucket { policy: Some(policy), .. })
+        | A::PortalAct(wire::PortalAct { policy: Some(policy), .. })
+            if !policy.read_keys.is_empty() =>
+        {
+            5
+        }
         A::SetObjectAccess(_) => 4,
         A::SetBucket(set) if set.allows_public.is_some() || set.policy.is_some() || set.website.is_some() => {
             4

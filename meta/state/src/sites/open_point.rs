@@ -125,7 +125,7 @@ impl SiteLayer {
     fn check_row(&self, of: &Collection, row: &CopyRow) -> Result<()> {
         let wire::Object { key, version, .. } = row.object();
         if row.is_record() || !of.is_bucket() {
-            return check_record(of, row, self.has_vault_guards());
+            return check_record(of, row, self.has_vault_guards(), self.level());
         }
         if *version > self.totals.cluster_time_ms.saturating_add(DAY_MS).saturating_mul(VERSIONS_PER_MS_MAX) {
             return Err(invalid(format!(
@@ -175,13 +175,17 @@ pub(super) fn enter(tx: &mut Tx<'_>, head: &mut CopyHead, key: &Bytes, locked_un
 }
 
 /// Checks a record as the command that sets it would, so that a take-over can rely on it.
-fn check_record(of: &Collection, row: &CopyRow, has_guards: bool) -> Result<()> {
+fn check_record(of: &Collection, row: &CopyRow, has_guards: bool, level: proto::Level) -> Result<()> {
     let key = &row.object().key;
     if of.is_audit() {
         ObjectKey::parse(key.clone())?;
         parse::<wire::AuditRecord>(row, |_| true)?;
     } else if of.is_bucket() {
-        let is_known = |it: &wire::BucketRecord| has_guards || !tells_of_publishing(it);
+        let is_known = |it: &wire::BucketRecord| {
+            let policy = it.settings.as_ref().and_then(|settings| settings.policy.as_ref());
+            let knows_policy = policy.is_none_or(|policy| policy.level() <= level);
+            knows_policy && (has_guards || !tells_of_publishing(it))
+        };
         let settings = parse(row, |it| key.is_empty() && is_known(it))?.settings.unwrap_or_default();
         public::check(&settings)?;
         rules::check_tags(&settings.tags, BUCKET_TAGS_MAX)?;

@@ -7,7 +7,7 @@ use proto::limits::KEY_BYTES_MAX;
 use proto::prost::Message;
 use proto::public::{POLICY_BYTES_MAX, PREFIXES_BYTES_MAX, PREFIXES_MAX};
 use proto::wire::command::Action;
-use proto::{InvalidInput, TenantId, wire};
+use proto::{InvalidInput, ObjectKey, TenantId, wire};
 
 use crate::db::error::{Result, corrupt};
 use crate::db::tables as t;
@@ -44,6 +44,12 @@ pub(crate) fn check(settings: &wire::BucketSettings) -> Result<(), InvalidInput>
                 "a policy has at most {POLICY_BYTES_MAX} bytes, and {PREFIXES_MAX} prefixes with {PREFIXES_BYTES_MAX} bytes together"
             ));
         }
+        if policy.read_keys.iter().map(|key| key.len()).sum::<usize>() > POLICY_BYTES_MAX {
+            return wrong(format!("the keys in a policy have at most {POLICY_BYTES_MAX} bytes together"));
+        }
+        for key in &policy.read_keys {
+            ObjectKey::parse(key.clone())?;
+        }
     }
     if let Some(wire::Website { index, error }) = &settings.website
         && (index.is_empty() || index.contains('/') || index.len().max(error.len()) > KEY_BYTES_MAX)
@@ -74,16 +80,21 @@ pub(super) fn changed_echoes(
 }
 
 impl TenantLayer {
-    /// A bucket with the settings that decide on public access.
+    /// A bucket with the settings that decide on public access. Of the single objects in its policy, it has only the first.
     pub(crate) fn describe_publicity(
         &self,
         kv: &dyn KvRead,
         bucket: &wire::BucketRow,
     ) -> Result<wire::Bucket> {
         let settings = kv.get(t::BUCKET_SETTINGS, &t::number_key(bucket.id))?.unwrap_or_default();
-        let wire::BucketPublicity { public_access, is_owner_enforced, policy } = Message::decode(settings)
-            .map_err(|error| corrupt("a row of bucket_settings does not parse").because(error))?;
-        let policy = policy.map(|policy| wire::BucketPolicy { text: String::new(), ..policy });
+        let wire::BucketPublicity { public_access, is_owner_enforced, mut policy } =
+            Message::decode(settings)
+                .map_err(|error| corrupt("a row of bucket_settings does not parse").because(error))?;
+        if let Some(policy) = &mut policy {
+            // The listing of all buckets of a tenant has to fit into one message.
+            policy.text.clear();
+            policy.read_keys.truncate(1);
+        }
         Ok(wire::Bucket { public_access, is_owner_enforced, policy, ..self.describe_bucket(bucket) })
     }
 

@@ -77,3 +77,29 @@ fn empty_buckets_and_tenants_are_removed() {
     assert_eq!(made.bucket.map(|bucket| bucket.id), Some(2));
     cluster.verify();
 }
+
+/// A policy names single objects only from level 5 on, since older servers would drop them. Their keys are checked.
+#[test]
+fn policies_for_single_objects_need_their_level() {
+    let mut cluster = Cluster::with_racks(3);
+    let publish = |cluster: &mut Cluster, read_keys: Vec<Bytes>| {
+        Action::SetBucket(wire::SetBucket {
+            tenant: "t".into(),
+            bucket: "b".into(),
+            command_id: cluster.command_id(),
+            allows_public: Some(true),
+            policy: Some(wire::BucketPolicy { read_keys, ..Default::default() }),
+            ..Default::default()
+        })
+    };
+    cluster.done(raise(4));
+    let single = publish(&mut cluster, vec!["logo.png".into()]);
+    cluster.refused(single.clone(), ErrorCode::UpgradeNeeded, "clusterctl upgrade finalize");
+    cluster.done(raise(5));
+    cluster.done(single);
+    let empty = publish(&mut cluster, vec![Bytes::new()]);
+    cluster.refused(empty, ErrorCode::InvalidRequest, "key");
+    let long = publish(&mut cluster, vec!["k".repeat(1024).into(); 21]);
+    cluster.refused(long, ErrorCode::InvalidRequest, "the keys in a policy");
+    cluster.verify();
+}

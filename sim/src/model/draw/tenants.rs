@@ -95,13 +95,18 @@ pub(super) fn publish(draw: &Draw<'_>, target: Target) -> Call {
         });
     }
     let prefixes = || Vec::from_iter(draw.maybe(70, || Bytes::from(draw.one_of(&["", "a/"]))));
+    let keys =
+        || if draw.state.level >= 5 && draw.chance(20) { vec![Bytes::from("a/1")] } else { Vec::new() };
     call!(SetBucket {
         tenant,
         bucket,
         command_id,
         allows_public: draw.maybe(if is_allowed { 20 } else { 80 }, || draw.chance(75)),
-        policy: draw
-            .maybe(50, || message!(BucketPolicy { read_prefixes: prefixes(), list_prefixes: prefixes() })),
+        policy: draw.maybe(50, || message!(BucketPolicy {
+            read_prefixes: prefixes(),
+            list_prefixes: prefixes(),
+            read_keys: keys(),
+        })),
         website: draw.maybe(15, || message!(Website { index: draw.one_of(&["", "index.html"]) })),
         public_access: draw.maybe(20, || message!(PublicAccess {
             blocks_lists: draw.chance(30),

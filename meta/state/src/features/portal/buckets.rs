@@ -203,8 +203,7 @@ pub(super) fn describe(set: &PortalSetBucket, act: &PortalAct) -> String {
         set.publishing
             .as_ref()
             .map(|it| format!("publishing {}", if it.is_allowed { "allowed" } else { "withdrawn" })),
-        publication
-            .map(|_| format!("public by policy {}", act.policy.clone().unwrap_or_default().exposure())),
+        publication.map(|_| format!("public by policy {}", act.policy.clone().unwrap_or_default())),
         publication
             .filter(|it| !it.index.is_empty())
             .map(|it| format!("index document {}", quoted(&it.index))),
