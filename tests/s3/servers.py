@@ -58,6 +58,8 @@ def certificate():
     files = home / f"https-{os.getpid()}.crt", home / f"https-{os.getpid()}.key"
     names = f"subjectAltName=DNS:{DOMAIN},DNS:*.{DOMAIN},DNS:localhost,IP:127.0.0.1"
     kind = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2".split()
+    # Clients with rustls refuse a server whose certificate is that of a CA.
+    kind += ["-addext", "basicConstraints=critical,CA:FALSE"]
     run("openssl", *kind, "-subj", f"/CN={DOMAIN}", "-addext", names, "-out", files[0], "-keyout", files[1])
     TRUST.load_verify_locations(files[0])
     return files
