@@ -133,6 +133,13 @@ async fn more_programs_work() {
     unit_tests(&S3::start().await, &["clients.Nightly", "proxies.HaProxy"]);
 }
 
+/// With their recipes, five programs prune in one tenant without an alarm, and an attack beside them is named at once.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "nightly: it runs pgBackRest, Litestream, the Docker registry, Delta Lake and restic for minutes"]
+async fn programs_prune_side_by_side() {
+    unit_tests(&S3::start().await, &["recipes"]);
+}
+
 /// `clusterctl import s3` copies from a real MinIO, and the gateway then gives the same answers.
 #[tokio::test(flavor = "multi_thread")]
 async fn buckets_are_imported_from_minio() {

@@ -12,7 +12,7 @@ use super::services;
 type Provide = fn(&Path) -> anyhow::Result<()>;
 
 /// Each need, with the tests that have it. A test is named by the beginning of `SUITE::MODULE::NAME`.
-const NEEDS: [(&str, Provide); 13] = [
+const NEEDS: [(&str, Provide); 15] = [
     ("disks campaigns::chaos", |_| packages::ensure_for_root()),
     ("clusters::{encryption,portal,released,vault}", |_| packages::ensure_for_root()),
     ("clusters::{encryption,released,vault} campaigns::chaos", |_| install([&packages::ZSTD])),
@@ -31,6 +31,8 @@ const NEEDS: [(&str, Provide); 13] = [
         install([&packages::NODE, &packages::HAPROXY, &packages::PGBACKREST])
     }),
     ("clusters::s3::more_programs", tools::link_s3_clients),
+    ("clusters::s3::programs_prune", |_| install([&packages::PGBACKREST, &packages::SKOPEO])),
+    ("clusters::s3::programs_prune", tools::link_applications),
     ("clusters::{library::,objects::programs_of,released::api,services::}", services::build),
 ];
 

@@ -105,6 +105,12 @@ pub const PGBACKREST: Need = Need {
     present: || is_packaged("pgbackrest") && has_postgres(),
     packages: &["pgbackrest", "postgresql"],
 };
+/// For the nightly test of the Docker registry.
+pub const SKOPEO: Need = Need {
+    what: "skopeo, which pushes and pulls images",
+    present: || is_packaged("skopeo"),
+    packages: &["skopeo"],
+};
 
 /// Installs the missing packages that compiling needs, as root or with sudo.
 ///

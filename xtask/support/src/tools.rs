@@ -148,6 +148,20 @@ pub fn link_s3_clients(bin: &Path) -> anyhow::Result<()> {
     link(&sdk, &["node_modules"], bin)
 }
 
+/// Links the programs of the recipes into `bin`: `litestream`, `docker-registry`, and `python-modules` with Delta Lake. The
+/// registry's package is only unpacked, because installing it starts a server.
+///
+/// # Errors
+///
+/// When a program cannot be installed.
+pub fn link_applications(bin: &Path) -> anyhow::Result<()> {
+    let litestream = of_conda("litestream", "litestream=0.5")
+        .context("Litestream comes from conda-forge: install micromamba, and put it on PATH")?;
+    link(&litestream, &["litestream"], bin)?;
+    link(&unpacked("docker-registry")?.join("usr/bin"), &["docker-registry"], bin)?;
+    replace_link(&of_python(&["deltalake==1.8.0"])?, &bin.join("python-modules"))
+}
+
 /// Links `portal/node_modules` into `bin`: the OpenID provider and `axe-core`, in the versions that `tests/portal` pins.
 ///
 /// # Errors
@@ -215,10 +229,11 @@ pub(crate) fn installed(
 }
 
 fn link(from: &Path, names: &[&str], bin: &Path) -> anyhow::Result<()> {
-    for name in names {
-        // The link of an earlier run may not exist.
-        let _ = fs::remove_file(bin.join(name));
-        symlink(from.join(name), bin.join(name))?;
-    }
-    Ok(())
+    names.iter().try_for_each(|name| replace_link(&from.join(name), &bin.join(name)))
+}
+
+fn replace_link(target: &Path, link: &Path) -> anyhow::Result<()> {
+    // The link of an earlier run may not exist.
+    let _ = fs::remove_file(link);
+    Ok(symlink(target, link)?)
 }
