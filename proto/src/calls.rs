@@ -211,6 +211,7 @@ with_commands!({
     ListHistory -> ListHistoryReply, "list-history", Meta, tenant, [Operator];
     PlanPurge -> PlanPurgeReply, "plan-purge", Meta, tenant, [Operator];
     PlanRestore -> PlanRestoreReply, "plan-restore", Meta, nobody, [Operator];
+    TraceVersions -> TraceVersionsReply, "trace-versions", Meta, tenant, [Operator];
     ListChanges -> ListChangesReply, "list-changes", Meta, nobody, [Operator];
     CheckChange -> CheckChangeReply, "check-change", Meta, nobody, [Operator];
     ListAudit -> ListAuditReply, "list-audit", Meta, nobody, [Operator];
@@ -260,6 +261,7 @@ fn restriction(call: &Call) -> Option<(&'static str, &'static [Access])> {
             Some(("setting the longest retention", &[Operator]))
         }
         Call::SetBucket(set) if set.allows_public.is_some() => Some(("allowing public access", &[Operator])),
+        Call::SetBucket(set) if set.routine.is_some() => Some(("declaring a routine", &[Operator])),
         Call::GetObject(get) if get.row.is_some() => {
             Some(("reading deleted versions and copies", &[Reader, Operator]))
         }

@@ -11,6 +11,50 @@ pub struct Actor {
     #[prost(string, tag = "3")]
     pub access_key: ::prost::alloc::string::String,
 }
+/// From level 5 on: an actor that has changed a tenant. Versions name it by its id: see `Actor::author_id`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Author {
+    #[prost(message, optional, tag = "1")]
+    pub actor: ::core::option::Option<Actor>,
+    /// That of an access key. It stays known when the key is removed.
+    #[prost(string, tag = "2")]
+    pub description: ::prost::alloc::string::String,
+    /// The time of its first change.
+    #[prost(uint64, tag = "3")]
+    pub first_ms: u64,
+}
+/// From level 5 on: the ordinary work in a bucket, which raises no alarm.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Routine {
+    /// Versions of at least this age may be deleted; 0 for none.
+    #[prost(uint64, tag = "1")]
+    pub pruned_after_ms: u64,
+    /// Replaces the tenant's threshold; 0 for no alarm.
+    #[prost(uint32, optional, tag = "2")]
+    pub alarm_percent: ::core::option::Option<u32>,
+}
+/// The losses of one bucket that count for its alarm.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BucketLosses {
+    /// As in `Ledger`.
+    #[prost(message, repeated, tag = "1")]
+    pub hours: ::prost::alloc::vec::Vec<LossHour>,
+}
+/// Young versions that are lost, and are taken for scratch objects unless they become too many.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScratchRun {
+    /// The time of the first of these losses, and the highest number that a version had then.
+    #[prost(uint64, tag = "1")]
+    pub since_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub since_version: u64,
+    /// The versions of that time that are lost since, less the keys that were added since.
+    #[prost(message, optional, tag = "3")]
+    pub missing: ::core::option::Option<Quantity>,
+    /// They have become too many, so they count.
+    #[prost(bool, tag = "4")]
+    pub has_burst: bool,
+}
 /// A number of versions, and their total size.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quantity {
@@ -68,6 +112,18 @@ pub struct MassDeletion {
     pub versions: u64,
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
+    /// The further fields exist from level 5 on, in the alarm of one suspect. The bucket is empty for losses in several buckets.
+    #[prost(string, tag = "5")]
+    pub bucket: ::prost::alloc::string::String,
+    /// That of the access key.
+    #[prost(string, tag = "6")]
+    pub description: ::prost::alloc::string::String,
+    /// The time of the actor's first earlier change that weakened the tenant's protection; 0 for none.
+    #[prost(uint64, tag = "7")]
+    pub prepared_ms: u64,
+    /// The actor had put versions before, so a program may still work with it.
+    #[prost(bool, tag = "8")]
+    pub has_worked: bool,
 }
 /// Keyed by the name of the tenant, so that it outlives the tenant as its deleted versions do.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -101,11 +157,18 @@ pub struct Ledger {
     /// The share of its data that the tenant may lose in 24 hours without an alarm; 0 for no alarm. Absent for the default.
     #[prost(uint32, optional, tag = "11")]
     pub alarm_percent: ::core::option::Option<u32>,
+    /// From level 5 on, this is the sum of `suspects`.
     #[prost(message, optional, tag = "12")]
     pub alarm: ::core::option::Option<MassDeletion>,
     /// The oldest hour first. Hours without losses are left out.
     #[prost(message, repeated, tag = "13")]
     pub losses: ::prost::alloc::vec::Vec<LossHour>,
+    /// From level 5 on: one alarm for each bucket and author that is suspect, in the order in which they were raised.
+    #[prost(message, repeated, tag = "14")]
+    pub suspects: ::prost::alloc::vec::Vec<MassDeletion>,
+    /// From level 5 on: the part of `losses` that counts for the alarm of the whole tenant.
+    #[prost(message, repeated, tag = "15")]
+    pub counted: ::prost::alloc::vec::Vec<LossHour>,
 }
 /// A ledger with the leader's view of the free space.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -150,7 +213,7 @@ pub struct KeyNotice {
     pub suspended_ms: u64,
 }
 /// A restore of a tenant's buckets to a point in time.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Restore {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
@@ -176,9 +239,18 @@ pub struct Restore {
     pub prefix: ::prost::bytes::Bytes,
     #[prost(bool, tag = "9")]
     pub is_key: bool,
+    /// From level 5 on: undoes only the changes of these authors after `as_of_ms`. `removes_newer` then deletes the keys that they added.
+    #[prost(message, repeated, tag = "10")]
+    pub authors: ::prost::alloc::vec::Vec<Actor>,
+    /// Unless this is 0, their earlier changes after this time are undone, too, if they have weakened the tenant's protection.
+    #[prost(uint64, tag = "11")]
+    pub prepared_ms: u64,
+    /// Also restores the files that others have changed on top of their changes.
+    #[prost(bool, tag = "12")]
+    pub undoes_edits: bool,
 }
 /// The position of a restore, and its results so far. A plan has the same form.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreProgress {
     /// The bucket that is being restored; empty before the first one.
     #[prost(string, tag = "1")]
@@ -207,6 +279,85 @@ pub struct RestoreProgress {
     /// From level 4 on: the last row of `open_uploads` that was handled in this bucket.
     #[prost(bytes = "bytes", tag = "20")]
     pub uploads_to: ::prost::bytes::Bytes,
+    /// From level 5 on: the key whose changes are being undone.
+    #[prost(message, optional, tag = "21")]
+    pub undo: ::core::option::Option<KeyUndo>,
+    /// Only in a plan.
+    #[prost(message, optional, tag = "22")]
+    pub review: ::core::option::Option<PlanReview>,
+}
+/// A restore by author reads the versions of a key twice: it first decides, and then changes them.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyUndo {
+    #[prost(bool, tag = "1")]
+    pub is_decided: bool,
+    /// The last version that was read in this pass.
+    #[prost(uint64, tag = "2")]
+    pub below: u64,
+    /// The version that was current, and the one that would be without the authors' changes; 0 for none.
+    #[prost(uint64, tag = "3")]
+    pub current: u64,
+    #[prost(uint64, tag = "4")]
+    pub wanted: u64,
+    #[prost(bool, tag = "5")]
+    pub is_wanted_an_object: bool,
+    /// The deleted `null` version that returns; 0 for none.
+    #[prost(uint64, tag = "6")]
+    pub returning_null: u64,
+    /// The version that the authors replaced first, if others have changed the key on top of that; 0 otherwise.
+    #[prost(uint64, tag = "7")]
+    pub original: u64,
+    /// The latest change by others among the versions so far, and its author.
+    #[prost(uint64, tag = "8")]
+    pub edited_ms: u64,
+    #[prost(fixed64, tag = "9")]
+    pub edited_by: u64,
+    /// If the last version was one of the authors': the time of its arrival; and whether that edit was made on top of it.
+    #[prost(uint64, tag = "10")]
+    pub buried_ms: u64,
+    #[prost(bool, tag = "11")]
+    pub is_edit_on_top: bool,
+    /// The wanted version cannot become current in its place, so it has to be copied.
+    #[prost(bool, tag = "12")]
+    pub needs_copy: bool,
+    /// One of the authors who has changed the key, and the time of that change.
+    #[prost(fixed64, tag = "13")]
+    pub changed_by: u64,
+    #[prost(uint64, tag = "14")]
+    pub changed_ms: u64,
+    /// The authors have deleted or replaced a version of their own.
+    #[prost(bool, tag = "15")]
+    pub has_lost_own: bool,
+}
+/// The evidence against which a plan checks each loss.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlanReview {
+    #[prost(message, repeated, tag = "1")]
+    pub authors: ::prost::alloc::vec::Vec<WatchedAuthor>,
+    /// The next newer version of the present key in its bucket: its author, and the time of its arrival.
+    #[prost(fixed64, tag = "2")]
+    pub newer_author: u64,
+    #[prost(uint64, tag = "3")]
+    pub newer_ms: u64,
+    #[prost(bool, tag = "4")]
+    pub is_newer_a_marker: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchedAuthor {
+    #[prost(fixed64, tag = "1")]
+    pub author: u64,
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    /// Its losses from this time on are suspicious; 0 for none. From `attacks_ms` on, that includes its young versions.
+    #[prost(uint64, tag = "3")]
+    pub suspicious_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub attacks_ms: u64,
+    /// Before the time of the restore, it had put versions into the bucket; it had deleted or replaced some.
+    #[prost(bool, tag = "5")]
+    pub has_put: bool,
+    #[prost(bool, tag = "6")]
+    pub has_removed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreCounts {
@@ -248,6 +399,22 @@ pub struct RestoreCounts {
     /// From level 4 on: versions whose ACL is as it was again.
     #[prost(uint64, tag = "14")]
     pub acls: u64,
+    /// From level 5 on: objects that return as a copy, with a new time and id.
+    #[prost(uint64, tag = "15")]
+    pub copies: u64,
+    /// Files that stay as they are, because others have changed them on top of the authors' changes.
+    #[prost(uint64, tag = "16")]
+    pub edited: u64,
+    /// The further counts are only in a plan. Each of the first three counts the files of one `Doubt`.
+    #[prost(uint64, tag = "17")]
+    pub losses_left: u64,
+    #[prost(uint64, tag = "18")]
+    pub own_work: u64,
+    #[prost(uint64, tag = "19")]
+    pub unknown_changes: u64,
+    /// Versions from before level 5.
+    #[prost(uint64, tag = "20")]
+    pub without_author: u64,
 }
 /// The cluster's settings of encryption.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2171,7 +2338,7 @@ pub struct TakeOver {
     pub freezes: bool,
 }
 /// Ends the alarms of a tenant's copy.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AcceptChanges {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
@@ -2181,6 +2348,13 @@ pub struct AcceptChanges {
     /// From level 4 on, after a take-over: all points of the tenant expire at once.
     #[prost(bool, tag = "3")]
     pub drops_history: bool,
+    /// From level 5 on, by bucket: the loss of a version of at least this age counts for no later alarm. Without any, the
+    /// earlier ages stay.
+    #[prost(btree_map = "string, uint64", tag = "4")]
+    pub pruned_after_ms: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VaultRow {
@@ -2299,6 +2473,17 @@ pub struct TenantCopy {
     /// The source has dropped the tenant's record with its keys.
     #[prost(bool, tag = "14")]
     pub has_lost_keys: bool,
+    /// The further fields exist from level 5 on. With `mass_change_ms`: the time of the first loss that seems to belong to that alarm.
+    #[prost(uint64, tag = "15")]
+    pub mass_change_began_ms: u64,
+    /// As in `AcceptChanges`.
+    #[prost(btree_map = "string, uint64", tag = "16")]
+    pub pruned_after_ms: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    #[prost(message, optional, tag = "17")]
+    pub scratch: ::core::option::Option<ScratchRun>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LossDay {
@@ -2310,6 +2495,9 @@ pub struct LossDay {
     /// The size of the tenant's newest points before the day's first loss.
     #[prost(message, optional, tag = "3")]
     pub stored: ::core::option::Option<Quantity>,
+    /// From level 5 on: the time at which the vault noticed that loss.
+    #[prost(uint64, tag = "4")]
+    pub first_ms: u64,
 }
 /// A recovery point. The points of a collection are numbered from 1.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3225,6 +3413,9 @@ pub struct SetBucket {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// From level 5 on. Only operators and the portal set it. An empty message removes it.
+    #[prost(message, optional, tag = "16")]
+    pub routine: ::core::option::Option<Routine>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetBucketReply {}
@@ -3469,6 +3660,9 @@ pub struct Bucket {
     /// The further bytes that the quotas of the bucket and of its tenant allow; returned only when a single bucket is requested.
     #[prost(uint64, optional, tag = "26")]
     pub room_bytes: ::core::option::Option<u64>,
+    /// From level 5 on.
+    #[prost(message, optional, tag = "27")]
+    pub routine: ::core::option::Option<Routine>,
 }
 /// Removes an empty bucket.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4282,7 +4476,7 @@ pub struct DiskStatus {
     pub history: ::core::option::Option<DiskHistory>,
 }
 /// A long-running operation, such as a drain. Its remaining steps are derived from the map.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Task {
     /// Ids are never reused.
     #[prost(uint32, tag = "1")]
@@ -4341,6 +4535,9 @@ pub struct Task {
     /// Only for a recoding. The slot counters then count extents.
     #[prost(message, optional, tag = "21")]
     pub recoding: ::core::option::Option<Recoding>,
+    /// From level 5 on, for a deletion or a restore: the operator or the member who has begun it.
+    #[prost(message, optional, tag = "22")]
+    pub author: ::core::option::Option<Actor>,
 }
 /// The order to change the erasure code of stored data, as operators sign it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4526,7 +4723,7 @@ pub struct SetTask {
     #[prost(bytes = "bytes", tag = "4")]
     pub command_id: ::prost::bytes::Bytes,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetTaskReply {
     #[prost(message, optional, tag = "1")]
     pub task: ::core::option::Option<Task>,
@@ -5059,7 +5256,7 @@ pub struct Thaw {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ThawReply {}
 /// Changes how a tenant's losses are watched. Absent fields are left unchanged.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetLossRules {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
@@ -5073,6 +5270,9 @@ pub struct SetLossRules {
     /// Ends the alarm, and forgets the losses of the last 24 hours.
     #[prost(bool, tag = "5")]
     pub closes_alarm: bool,
+    /// From level 5 on: ends only the alarms of these authors.
+    #[prost(message, repeated, tag = "6")]
+    pub clears: ::prost::alloc::vec::Vec<Actor>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetLossRulesReply {}
@@ -5100,7 +5300,7 @@ pub struct NoteKeyUse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NoteKeyUseReply {}
-/// The changes that one actor has made to a tenant in one hour of cluster time.
+/// The changes that one actor has made to a tenant in one hour of cluster time; from level 5 on, to one of its buckets.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Activity {
     #[prost(message, optional, tag = "1")]
@@ -5109,7 +5309,7 @@ pub struct Activity {
     pub first_ms: u64,
     #[prost(uint64, tag = "3")]
     pub last_ms: u64,
-    /// 0 without losses since the last alarm was closed.
+    /// 0 without losses since the last alarm was closed. From level 5 on, only `counted` losses set it.
     #[prost(uint64, tag = "4")]
     pub first_loss_ms: u64,
     #[prost(message, optional, tag = "5")]
@@ -5126,6 +5326,29 @@ pub struct Activity {
     /// From level 4 on: changes of the ACLs of versions.
     #[prost(uint64, tag = "10")]
     pub acls: u64,
+    /// The further fields exist from level 5 on.
+    #[prost(string, tag = "11")]
+    pub bucket: ::prost::alloc::string::String,
+    /// The parts of `lost` that count for the alarm, and that the bucket's routine explains. The rest are scratch objects and repairs.
+    #[prost(message, optional, tag = "12")]
+    pub counted: ::core::option::Option<Quantity>,
+    #[prost(message, optional, tag = "13")]
+    pub routine: ::core::option::Option<Quantity>,
+    /// The part of `counted` for which an alarm was closed.
+    #[prost(message, optional, tag = "14")]
+    pub examined: ::core::option::Option<Quantity>,
+    /// The largest size of the bucket before a counted loss.
+    #[prost(message, optional, tag = "15")]
+    pub stored: ::core::option::Option<Quantity>,
+    /// The times of the first put, of the first loss of any kind, and of the first change that weakened protection; 0 for none.
+    #[prost(uint64, tag = "16")]
+    pub first_put_ms: u64,
+    #[prost(uint64, tag = "17")]
+    pub first_removal_ms: u64,
+    #[prost(uint64, tag = "18")]
+    pub first_weakening_ms: u64,
+    #[prost(message, optional, tag = "19")]
+    pub scratch: ::core::option::Option<ScratchRun>,
 }
 /// A change of a tenant's buckets, access keys or limits, in the words of the audit log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5138,6 +5361,9 @@ pub struct Event {
     pub act: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub detail: ::prost::alloc::string::String,
+    /// From level 5 on: the change has weakened the protection of a bucket.
+    #[prost(bool, tag = "5")]
+    pub weakens: bool,
 }
 /// Lists the activity and the events of a tenant, which may have been deleted.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5162,6 +5388,9 @@ pub struct ListHistoryReply {
     pub next: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "4")]
     pub status: ::core::option::Option<LedgerStatus>,
+    /// From level 5 on: all authors of the tenant, whatever `since_ms` is. They are on the last pages.
+    #[prost(message, repeated, tag = "5")]
+    pub authors: ::prost::alloc::vec::Vec<Author>,
 }
 /// Counts the deleted versions that a purge would destroy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5200,7 +5429,7 @@ pub struct PurgeDeleted {
     pub until_ms: u64,
 }
 /// Runs one step of a restore on a copy of the state.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PlanRestore {
     #[prost(message, optional, tag = "1")]
     pub restore: ::core::option::Option<Restore>,
@@ -5223,6 +5452,26 @@ pub struct PlanRestoreReply {
     /// That of the request. It is empty if the server does not know prefixes.
     #[prost(bytes = "bytes", tag = "5")]
     pub prefix: ::prost::bytes::Bytes,
+    /// Those of the request. They are absent if the server does not know authors.
+    #[prost(message, repeated, tag = "6")]
+    pub authors: ::prost::alloc::vec::Vec<Actor>,
+    /// The files of this page that somebody has to look at.
+    #[prost(message, repeated, tag = "7")]
+    pub files: ::prost::alloc::vec::Vec<DoubtfulFile>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DoubtfulFile {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(enumeration = "Doubt", tag = "3")]
+    pub doubt: i32,
+    /// The change that causes the doubt.
+    #[prost(fixed64, tag = "4")]
+    pub author: u64,
+    #[prost(uint64, tag = "5")]
+    pub time_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BucketChange {
@@ -5234,7 +5483,7 @@ pub struct BucketChange {
     pub now: ::core::option::Option<Bucket>,
 }
 /// Begins a restore as a task. A restore that runs already with the same arguments is returned.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BeginRestore {
     #[prost(message, optional, tag = "1")]
     pub restore: ::core::option::Option<Restore>,
@@ -5246,10 +5495,170 @@ pub struct BeginRestore {
     #[prost(uint64, tag = "4")]
     pub bytes_total: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BeginRestoreReply {
     #[prost(message, optional, tag = "1")]
     pub task: ::core::option::Option<Task>,
+}
+/// From level 5 on: lists the versions of a tenant, deleted ones included, with the changes that were made to each.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TraceVersions {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// Empty for all buckets.
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    /// As in `Restore`.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub prefix: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "4")]
+    pub is_key: bool,
+    /// Only the changes of these authors, unless there are none, and only those after this time.
+    #[prost(fixed64, repeated, tag = "5")]
+    pub authors: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "6")]
+    pub since_ms: u64,
+    /// `next` of the previous page.
+    #[prost(message, optional, tag = "7")]
+    pub after: ::core::option::Option<TracePosition>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TraceVersionsReply {
+    /// By bucket and key, and the newest first. There may be none before the last page.
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<TracedVersion>,
+    /// The authors of their changes.
+    #[prost(message, repeated, tag = "2")]
+    pub authors: ::prost::alloc::vec::Vec<Author>,
+    /// Absent on the last page.
+    #[prost(message, optional, tag = "3")]
+    pub next: ::core::option::Option<TracePosition>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TracePosition {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// Empty before the bucket's first version.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TracedVersion {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+    #[prost(uint64, tag = "4")]
+    pub size: u64,
+    #[prost(bool, tag = "5")]
+    pub is_marker: bool,
+    #[prost(bool, tag = "6")]
+    pub is_current: bool,
+    #[prost(bool, tag = "7")]
+    pub is_deleted: bool,
+    /// The newest first.
+    #[prost(message, repeated, tag = "8")]
+    pub changes: ::prost::alloc::vec::Vec<VersionChange>,
+    /// The version has had more changes of its tags, its ACL or its lock than a reply can list.
+    #[prost(bool, tag = "9")]
+    pub has_more: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VersionChange {
+    #[prost(enumeration = "VersionAct", tag = "1")]
+    pub act: i32,
+    #[prost(uint64, tag = "2")]
+    pub time_ms: u64,
+    /// 0 for a change from before level 5.
+    #[prost(fixed64, tag = "3")]
+    pub author: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Doubt {
+    Unspecified = 0,
+    /// Somebody has changed the file on top of a change that is undone, so it stays as it is.
+    Edited = 1,
+    /// The restore leaves a suspicious loss in place.
+    LossLeft = 2,
+    /// The author did such work before, so the change may be that of its own program.
+    OwnWork = 3,
+    /// The change is from before level 5, so it stays.
+    UnknownChange = 4,
+}
+impl Doubt {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DOUBT_UNSPECIFIED",
+            Self::Edited => "DOUBT_EDITED",
+            Self::LossLeft => "DOUBT_LOSS_LEFT",
+            Self::OwnWork => "DOUBT_OWN_WORK",
+            Self::UnknownChange => "DOUBT_UNKNOWN_CHANGE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DOUBT_UNSPECIFIED" => Some(Self::Unspecified),
+            "DOUBT_EDITED" => Some(Self::Edited),
+            "DOUBT_LOSS_LEFT" => Some(Self::LossLeft),
+            "DOUBT_OWN_WORK" => Some(Self::OwnWork),
+            "DOUBT_UNKNOWN_CHANGE" => Some(Self::UnknownChange),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum VersionAct {
+    Unspecified = 0,
+    /// The version or the delete marker was added.
+    Added = 1,
+    /// It was deleted, or replaced in a bucket that keeps no versions.
+    Removed = 2,
+    /// A restore has put it back.
+    Returned = 3,
+    Tags = 4,
+    Lock = 5,
+    Acl = 6,
+}
+impl VersionAct {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "VERSION_ACT_UNSPECIFIED",
+            Self::Added => "VERSION_ACT_ADDED",
+            Self::Removed => "VERSION_ACT_REMOVED",
+            Self::Returned => "VERSION_ACT_RETURNED",
+            Self::Tags => "VERSION_ACT_TAGS",
+            Self::Lock => "VERSION_ACT_LOCK",
+            Self::Acl => "VERSION_ACT_ACL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "VERSION_ACT_UNSPECIFIED" => Some(Self::Unspecified),
+            "VERSION_ACT_ADDED" => Some(Self::Added),
+            "VERSION_ACT_REMOVED" => Some(Self::Removed),
+            "VERSION_ACT_RETURNED" => Some(Self::Returned),
+            "VERSION_ACT_TAGS" => Some(Self::Tags),
+            "VERSION_ACT_LOCK" => Some(Self::Lock),
+            "VERSION_ACT_ACL" => Some(Self::Acl),
+            _ => None,
+        }
+    }
 }
 /// Changes the lock of a version, which is specified as in `GetObject`. Absent fields are left unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6665,7 +7074,7 @@ pub struct PortalActReply {
     pub refusal: ::core::option::Option<PortalRefusal>,
 }
 /// A gateway reads for a person.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadPortal {
     #[prost(message, optional, tag = "1")]
     pub session: ::core::option::Option<PortalSession>,
@@ -7096,7 +7505,7 @@ pub struct CopyRow {
     /// A record has only a key and a size here.
     #[prost(message, optional, tag = "1")]
     pub object: ::core::option::Option<Object>,
-    /// An encoded `BucketRecord`, `TenantRecord`, `AccessKey` or `AuditRecord`.
+    /// An encoded `BucketRecord`, `TenantRecord`, `AccessKey`, `Author` or `AuditRecord`.
     #[prost(bytes = "bytes", tag = "2")]
     pub record: ::prost::bytes::Bytes,
     /// As in `RowName`.
@@ -7105,6 +7514,9 @@ pub struct CopyRow {
     /// From level 4 on, only in a vault: the source could not deliver the bytes of this version.
     #[prost(bool, tag = "4")]
     pub is_missing: bool,
+    /// From level 5 on: as in `ObjectRow`.
+    #[prost(fixed64, tag = "5")]
+    pub author: u64,
 }
 /// Lists the collections of a cluster that serves, by name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7232,6 +7644,9 @@ pub struct GetVaultReply {
         ::prost::alloc::string::String,
         u64,
     >,
+    /// From level 5 on, on the first page: the tenants that have lost a large share of their data.
+    #[prost(message, repeated, tag = "7")]
+    pub mass_changes: ::prost::alloc::vec::Vec<TenantCopy>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CollectionCopy {
@@ -7959,6 +8374,9 @@ pub struct BucketRow {
     pub allows_public: bool,
     #[prost(bool, tag = "35")]
     pub has_short_name: bool,
+    /// From level 5 on.
+    #[prost(message, optional, tag = "36")]
+    pub routine: ::core::option::Option<Routine>,
 }
 /// The settings of a bucket, as a vault copies them.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7981,6 +8399,9 @@ pub struct BucketRecord {
     pub allows_public: bool,
     #[prost(bool, tag = "8")]
     pub has_short_name: bool,
+    /// From level 5 on.
+    #[prost(message, optional, tag = "9")]
+    pub routine: ::core::option::Option<Routine>,
 }
 /// The settings of a tenant, as a vault copies them.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8054,6 +8475,11 @@ pub struct HistoryRow {
     /// From level 4 on, for a change of a version: it had the ACL `public-read`.
     #[prost(bool, tag = "7")]
     pub is_public: bool,
+    /// From level 5 on, for a change of a version: its author; and with `deleted_ms`, the author of that deletion.
+    #[prost(fixed64, tag = "8")]
+    pub author: u64,
+    #[prost(fixed64, tag = "9")]
+    pub deleted_by: u64,
 }
 /// The settings that may be large, and so are kept out of `BucketRow`. A bucket without such settings has no row.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8083,6 +8509,17 @@ pub struct BucketSettings {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// From level 5 on: one for each rule of `expiry`. There are none if all rules are older.
+    #[prost(message, repeated, tag = "10")]
+    pub expiry_origins: ::prost::alloc::vec::Vec<RuleOrigin>,
+}
+/// The change that has given an expiry rule its present form. It is empty for a rule from before level 5.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RuleOrigin {
+    #[prost(fixed64, tag = "1")]
+    pub author: u64,
+    #[prost(uint64, tag = "2")]
+    pub set_ms: u64,
 }
 /// The fields of `BucketSettings` that decide on public access, which are read without decoding the rules.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8151,6 +8588,11 @@ pub struct ObjectRow {
     /// As in `CopyRow`.
     #[prost(bool, tag = "18")]
     pub is_missing: bool,
+    /// From level 5 on: the id of the version's author; and in the table `deleted`, that of the author who has deleted or replaced it.
+    #[prost(fixed64, tag = "19")]
+    pub author: u64,
+    #[prost(fixed64, tag = "20")]
+    pub deleted_by: u64,
 }
 /// The row (content, 0) has the reference count. A row (content, end) has a run of extents that ends at the byte offset `end`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8195,6 +8637,9 @@ pub struct UploadRow {
     /// See `Payer`.
     #[prost(uint32, tag = "15")]
     pub payer: u32,
+    /// From level 5 on: the id of the author who has begun the upload.
+    #[prost(fixed64, tag = "11")]
+    pub author: u64,
 }
 /// Keyed by (upload, part).
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8616,7 +9061,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 258, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -8827,6 +9272,8 @@ pub mod request {
         PlanPurge(super::PlanPurge),
         #[prost(message, tag = "178")]
         PlanRestore(super::PlanRestore),
+        #[prost(message, tag = "179")]
+        TraceVersions(super::TraceVersions),
         /// Backups and what-if analysis.
         #[prost(message, tag = "160")]
         BeginBackup(super::BeginBackup),
@@ -8917,7 +9364,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 258, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -9123,6 +9570,8 @@ pub mod response {
         PlanPurge(super::PlanPurgeReply),
         #[prost(message, tag = "178")]
         PlanRestore(super::PlanRestoreReply),
+        #[prost(message, tag = "179")]
+        TraceVersions(super::TraceVersionsReply),
         #[prost(message, tag = "160")]
         BeginBackup(super::BeginBackupReply),
         #[prost(message, tag = "161")]

@@ -18,6 +18,15 @@ impl Quantity {
         self.versions = self.versions.saturating_add(other.versions);
         self.bytes = self.bytes.saturating_add(other.bytes);
     }
+
+    /// The rest without `other`, saturating.
+    #[must_use]
+    pub fn less(self, other: Self) -> Self {
+        Self {
+            versions: self.versions.saturating_sub(other.versions),
+            bytes: self.bytes.saturating_sub(other.bytes),
+        }
+    }
 }
 
 impl LossLimit {
@@ -117,7 +126,18 @@ impl crate::wire::Task {
 impl Restore {
     /// The level from which all servers know the fields of this restore.
     pub fn level(&self) -> crate::Level {
-        if self.prefix.is_empty() && !self.is_key { crate::Level::RECOVERY } else { crate::Level::HISTORIES }
+        if self.is_by_author() || self.prepared_ms != 0 || self.undoes_edits {
+            crate::Level::AUTHORS
+        } else if self.is_key || !self.prefix.is_empty() {
+            crate::Level::HISTORIES
+        } else {
+            crate::Level::RECOVERY
+        }
+    }
+
+    /// Whether the restore undoes only the changes of some authors.
+    pub fn is_by_author(&self) -> bool {
+        !self.authors.is_empty()
     }
 
     /// Whether the restore is about this key of its bucket.
@@ -152,6 +172,9 @@ impl fmt::Display for Restore {
             keeps_buckets,
             prefix: _,
             is_key: _,
+            authors,
+            prepared_ms,
+            undoes_edits,
         } = self;
         f.write_str(&self.part_text())?;
         if bucket.is_empty() {
@@ -160,6 +183,18 @@ impl fmt::Display for Restore {
             write!(f, "bucket {}", path(tenant, bucket))?;
         }
         write!(f, " as of {}", Timestamp::from_millis(*as_of_ms).to_exact_string())?;
+        for (place, author) in authors.iter().enumerate() {
+            let words = if place == 0 { ", only the later changes by" } else { " and" };
+            write!(f, "{words} {}", quoted(author.to_string()))?;
+        }
+        if *prepared_ms != 0 {
+            write!(
+                f,
+                ", and their preparation after {}",
+                Timestamp::from_millis(*prepared_ms).to_exact_string()
+            )?;
+        }
+        f.write_str(if *undoes_edits { ", also below the edits of others" } else { "" })?;
         if !into.is_empty() {
             write!(f, ", into the new bucket {}", quoted(into))?;
         }

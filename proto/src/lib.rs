@@ -6,6 +6,7 @@
 pub mod address;
 #[cfg(feature = "crypto")]
 pub mod audit;
+mod author;
 pub mod calls;
 mod change;
 pub mod checksum;
@@ -20,6 +21,7 @@ pub mod grant;
 pub mod hint;
 pub mod id;
 pub mod identity;
+pub mod incident;
 pub mod keys;
 mod ledger;
 pub mod level;

@@ -170,6 +170,12 @@ pub const ALARM_PERCENT: u32 = 10;
 pub const ALARM_VERSIONS_MIN: u64 = 100;
 /// Fewer lost bytes raise no alarm by their size.
 pub const ALARM_BYTES_MIN: u64 = 1 << 30;
+/// A version that its own author removes sooner may be a scratch object.
+pub const SCRATCH_MS: u64 = HOUR_MS;
+/// An intruder may prepare his attack this long before its first loss. The usual level of losses is taken from as many days.
+pub const LOOK_BACK_MS: u64 = 7 * DAY_MS;
+/// The most suspects of one tenant, and the most authors that one restore undoes.
+pub const SUSPECTS_MAX: usize = 64;
 /// Most access keys that the status names.
 pub const KEY_NOTICES_MAX: usize = 100;
 /// Most access keys in one report of their last use.

@@ -207,6 +207,7 @@ impl PortalRestore {
             keeps_buckets: true,
             prefix: path.to_owned().into(),
             is_key: !path.is_empty() && !path.ends_with('/'),
+            ..Default::default()
         }
     }
 }

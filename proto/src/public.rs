@@ -203,6 +203,9 @@ impl Bucket {
 impl SetBucket {
     /// The level that the cluster must have reached.
     pub(crate) fn level(&self) -> Level {
+        if self.routine.is_some() {
+            return Level::AUTHORS;
+        }
         match &self.policy {
             Some(policy) => policy.level(),
             None if self.is_about_publishing() => Level::PUBLISHING,

@@ -54,6 +54,7 @@ impl From<BucketRecord> for Bucket {
             policy: settings.policy,
             website: settings.website,
             echoes: settings.echoes,
+            routine: record.routine,
             ..Self::default()
         }
     }
@@ -79,6 +80,12 @@ impl BucketChange {
             (Setting::Website, then.website != now.website),
         ];
         differences.into_iter().filter_map(|(setting, differs)| differs.then_some(setting)).collect()
+    }
+
+    /// Whether the routine differs. It is no [`Setting`], since that type cannot grow.
+    pub fn changes_routine(&self) -> bool {
+        let [then, now] = [&self.then, &self.now].map(|bucket| bucket.as_ref().and_then(|it| it.routine));
+        then != now
     }
 
     /// The bucket with the settings that it has after the restore. `present` is the bucket as a listing shows it.

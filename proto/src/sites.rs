@@ -11,8 +11,8 @@ use crate::limits::ORPHANS_KEPT_MS;
 use crate::text::{hex, quoted};
 use crate::time::Period;
 use crate::wire::{
-    AcceptChanges, Arrival, Collection, CopyHead, CopyRow, Follow, GetObject, Lineage, Object, Point,
-    Quantity, RowName, S3Facts, Stay, Summary, TakeOver, TenantCopy,
+    AcceptChanges, Arrival, Collection, CopyHead, CopyRow, Follow, GetObject, Lineage, LossDay, Object,
+    Point, Quantity, RowName, S3Facts, Stay, Summary, TakeOver, TenantCopy,
 };
 use crate::{BucketName, ByteSize, InvalidInput, Level, TenantName, Timestamp};
 
@@ -23,6 +23,9 @@ pub(crate) fn vault_level(has_newer_field: bool) -> Level {
 
 /// The level of a command that adds these rows.
 pub(crate) fn level_of_rows(added: &[Arrival]) -> Level {
+    if added.iter().flat_map(|arrival| &arrival.row).any(|row| row.author != 0) {
+        return Level::AUTHORS;
+    }
     let is_newer = |row: &CopyRow| row.is_missing || row.object().s3.iter().any(|facts| facts.is_public);
     vault_level(added.iter().flat_map(|arrival| &arrival.row).any(is_newer))
 }
@@ -218,6 +221,19 @@ impl TenantCopy {
     pub fn has_alarm(&self) -> bool {
         self.mass_change_ms != 0 || self.conflict_ms != 0 || self.gap_ms != 0
     }
+
+    /// The time at which the losses of the alarm seem to have begun; 0 without that alarm. Below level 5, the vault knows only when
+    /// they passed the threshold.
+    pub fn losses_began_ms(&self) -> u64 {
+        if self.mass_change_began_ms == 0 { self.mass_change_ms } else { self.mass_change_began_ms }
+    }
+
+    /// The most counted losses that a point may have if it was complete at this time. The vault counts them by the day.
+    pub fn losses_until(&self, completed_ms: u64) -> u64 {
+        let since = |day: Option<&LossDay>| day.and_then(|day| day.lost).map_or(0, |lost| lost.versions);
+        let later = self.losses.iter().find(|day| day.first_ms > completed_ms);
+        since(self.losses.first()).saturating_sub(since(later))
+    }
 }
 
 impl fmt::Display for Collection {
@@ -282,10 +298,25 @@ impl fmt::Display for TakeOver {
     }
 }
 
+impl AcceptChanges {
+    /// The level from which all servers know the fields of this change.
+    pub(crate) fn level(&self) -> Level {
+        if self.pruned_after_ms.is_empty() { vault_level(self.drops_history) } else { Level::AUTHORS }
+    }
+}
+
 impl fmt::Display for AcceptChanges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "accept the changes of tenant {}, so that its old points expire", quoted(&self.tenant))?;
         f.write_str(if self.drops_history { "; destroy all its points now" } else { "" })?;
+        for (bucket, age_ms) in &self.pruned_after_ms {
+            write!(
+                f,
+                "; in bucket {}, count no loss of versions older than {}",
+                quoted(bucket),
+                Period(*age_ms)
+            )?;
+        }
         match self.alarm_percent {
             None => Ok(()),
             Some(0) => f.write_str("; raise no alarm for its losses"),

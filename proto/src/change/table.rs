@@ -177,7 +177,7 @@ changes! {
     Restore(restore) {
         tenant: Some(&restore.tenant), level: restore.level(), is_proof: false, needs_two: safeguards.needs_two_persons,
         command: Some(Action::BeginRestore(wire::BeginRestore { restore: Some(restore), command_id, ..Default::default() })),
-        is_shown: true, text: format_args!("restore {restore}"),
+        is_shown: restore.authors.iter().all(wire::Actor::is_plain), text: format_args!("restore {restore}"),
     }
     RevokeHolder(revoke) {
         tenant: None, level: Level::RECOVERY, is_proof: false, needs_two: safeguards.needs_two_persons,
@@ -207,7 +207,7 @@ changes! {
         command: None, is_shown: true, text: take_over,
     }
     AcceptChanges(accept) {
-        tenant: None, level: vault_level(accept.drops_history), is_proof: accept.drops_history, needs_two: safeguards.needs_two_persons,
+        tenant: None, level: accept.level(), is_proof: accept.drops_history, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true, text: accept,
     }
     ForgetVault(name) {

@@ -214,7 +214,8 @@ commands! {
         }
         SetLossRules(set) {
             call: "set-loss-rules" -> SetLossRulesReply, nobody, [Operator],
-            handler: GuardLayer::set_loss_rules -> Done, id: Some(&set.command_id), level: Level::RECOVERY,
+            handler: GuardLayer::set_loss_rules -> Done, id: Some(&set.command_id),
+            level: if set.clears.is_empty() { Level::RECOVERY } else { Level::AUTHORS },
             audit: Some(record("set-loss-rules", loss_rules(set))), approval: Approval::None,
         }
         SetAccessKey(set) {

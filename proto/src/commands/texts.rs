@@ -162,6 +162,7 @@ pub(super) fn settings(set: &wire::SetBucket, level: Level) -> String {
         ),
         named("public by policy", set.policy.as_ref()),
         named("index document", set.website.as_ref().map(|website| quoted(&website.index))),
+        named("routine:", set.routine),
         named("expiry rules", set.expiry.as_ref().map(|expiry| expiry.rules.len())),
         named("disabled", Some(off).filter(|off| *off != 0)),
         rules().map(rule).collect(),
@@ -182,6 +183,7 @@ pub(super) fn loss_rules(set: &wire::SetLossRules) -> String {
             set.alarm_percent.map(|it| if it == 0 { "off".to_owned() } else { format!("at {it} %") }),
         ),
         named("alarm", set.closes_alarm.then_some("closed")),
+        set.clears.iter().map(|actor| format!(", alarm of {} closed", quoted(actor.to_string()))).collect(),
     ]
     .concat()
 }
