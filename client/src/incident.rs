@@ -70,6 +70,7 @@ impl<E: Env> Admin<E> {
             let page = self.session.ask(list.clone()).await?;
             all.activity.extend(page.activity);
             all.events.extend(page.events);
+            all.authors.extend(page.authors);
             if page.next.is_empty() {
                 all.events.sort_by_key(|event| event.time_ms);
                 return Ok(wire::ListHistoryReply { status: page.status, ..all });
@@ -121,7 +122,11 @@ impl<E: Env> Admin<E> {
         restore: &wire::Restore,
         progress: Option<wire::RestoreProgress>,
     ) -> Result<wire::PlanRestoreReply, Error> {
-        self.session.ask(wire::PlanRestore { restore: Some(restore.clone()), progress }).await
+        let page = self.session.ask(wire::PlanRestore { restore: Some(restore.clone()), progress }).await?;
+        if page.authors != restore.authors {
+            return Err(needs_authors());
+        }
+        Ok(page)
     }
 
     /// Begins a restore, or finds the running task with the same arguments. The counts of the plan become the task's totals.
@@ -134,6 +139,9 @@ impl<E: Env> Admin<E> {
         restore: &wire::Restore,
         plan: &wire::RestoreCounts,
     ) -> Result<wire::Task, Error> {
+        if restore.is_by_author() {
+            self.plan_restore(restore, None).await?;
+        }
         let begin = wire::BeginRestore {
             restore: Some(restore.clone()),
             command_id: self.session.command_id().to_wire(),
@@ -142,4 +150,27 @@ impl<E: Env> Admin<E> {
         };
         self.session.ask(begin).await?.task.ok_or_else(|| Error::odd_reply("begin-restore"))
     }
+
+    /// Returns a page of a tenant's versions with the changes that were made to them. `trace.after` is `next` of the previous page.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`]; `NoSuchTenant`, and `UpgradeNeeded` below level 5.
+    pub async fn trace_versions(
+        &self,
+        trace: &wire::TraceVersions,
+    ) -> Result<wire::TraceVersionsReply, Error> {
+        let page = self.session.ask(trace.clone()).await?;
+        if page.next.is_some() && page.next == trace.after {
+            return Err(Error::odd_reply("trace-versions"));
+        }
+        Ok(page)
+    }
+}
+
+/// A server of an earlier release ignores the authors of a restore, and would undo the work of all.
+fn needs_authors() -> Error {
+    let text =
+        "a restore by author needs level 5: upgrade every daemon, then type `clusterctl upgrade finalize`";
+    Error::Refused(proto::Failure::new(proto::ErrorCode::UpgradeNeeded, text))
 }

@@ -211,6 +211,9 @@ impl<E: Env> Check<E> {
             };
             return keys.iter().find_map(unopened).unwrap_or(Seen::TenantKeys(keys.len() as u64));
         }
+        if row.author_record().is_some() {
+            return Seen::Row;
+        }
         match ring.open_secret(&wire::AccessKey::decode(row.record.clone()).unwrap_or_default()) {
             Ok(_) => Seen::AccessKey,
             Err(error) => Seen::Unopened(format!("access key {}", quoted(&row.object().key)), error),

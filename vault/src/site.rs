@@ -27,6 +27,8 @@ pub struct VaultState {
     pub points: BTreeMap<Collection, Point>,
     /// The tenants that have an alarm, with the time at which it began.
     pub alarms_ms: BTreeMap<String, u64>,
+    /// From level 5 on: the losses of each tenant that has lost a large share of its data.
+    pub mass_changes: Vec<wire::TenantCopy>,
     /// The level of the cluster.
     pub level: u32,
     /// The vault's time before the copies were read.
@@ -50,6 +52,7 @@ impl VaultState {
                     (page.vault.unwrap_or_default(), page.level, page.time_ms);
             }
             state.alarms_ms.extend(page.alarms_ms);
+            state.mass_changes.extend(page.mass_changes);
             for (head, point) in page.copies.into_iter().filter_map(|copy| Some((copy.head?, copy.point))) {
                 state.points.extend(point.map(|point| (head.collection().clone(), point)));
                 state.heads.insert(head.collection().clone(), head);

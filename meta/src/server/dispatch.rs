@@ -124,6 +124,10 @@ impl<E: DaemonEnv> ServerState<E> {
                 self.search(|state, kv| purge::plan_purge(state, kv, &plan)).await.map(Reply::PlanPurge)
             }
             Call::PlanRestore(plan) => self.plan_restore(plan).await.map(Reply::PlanRestore),
+            Call::TraceVersions(trace) => self
+                .search(|state, kv| state::features::trace::trace_versions(state, kv, &trace))
+                .await
+                .map(Reply::TraceVersions),
             // Each server answers these two from its own state and clock.
             Call::ConfirmDrops(confirm) => {
                 let confirmed =

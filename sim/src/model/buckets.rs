@@ -161,6 +161,7 @@ impl Step<'_> {
         self.state.settings.remove(&row.id);
         let echoes = old.echoes.into_iter().filter(|(name, _)| !change.echoes.contains_key(name));
         let new = wire::BucketSettings {
+            expiry_origins: Vec::new(),
             tags: change.tags.map_or(old.tags, |it| it.tags),
             expiry: change.expiry.map_or(old.expiry, |it| it.rules),
             cors: change.cors.map_or(old.cors, |it| it.rules),

@@ -114,7 +114,10 @@ impl<E: Env> Writer<E> {
             let name = row.name();
             match fetched {
                 Ok(mut arrival) => {
-                    let object = arrival.row.get_or_insert_default().object.get_or_insert_default();
+                    let sent = arrival.row.get_or_insert_default();
+                    // The restored version is a new one, by the operator. The target may not know authors yet.
+                    sent.author = 0;
+                    let object = sent.object.get_or_insert_default();
                     object.key = if self.renames { own_key(&name) } else { name.key };
                     if let Some(facts) = &mut object.s3 {
                         facts.lock = facts

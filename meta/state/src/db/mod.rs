@@ -12,5 +12,6 @@ pub mod pages;
 pub(crate) mod parse;
 pub mod pending;
 pub mod tables;
+pub(crate) mod tally;
 pub(crate) mod touched_rows;
 pub mod tx;

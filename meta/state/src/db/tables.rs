@@ -40,7 +40,9 @@
 //! purges      partition u16 | tenant name | 0 | time u64 | key in `deleted` or `history`   nothing, or `h` for `history`
 //! history     partition u16 | tenant name | 0 | 1 | bucket name | 0 | time u64 | index u64   HistoryRow of a bucket
 //! history     partition u16 | tenant name | 0 | 2 | bucket name | 0 | key | 0 | not(version) u64 | time u64 | index u64   of a version
-//! activity    partition u16 | tenant name | 0 | hour u64 | actor as text   Activity
+//! activity    partition u16 | tenant name | 0 | hour u64 | actor as text [| 0 | bucket name]   Activity
+//! authors     partition u16 | tenant name | 0 | author u64   Author
+//! losses      partition u16 | bucket u32                     BucketLosses
 //! sites       partition u16 | 0, 1, 2 | tenant name, or 3 | collection   VaultRow, SourceRow, TenantCopy or CopyHead
 //! feed        partition u16 | period u64 | bucket u32 | position u64   FeedRow
 //! copies      partition u16 | collection | key | 0 | not(version) u64 | not(point of arrival) u64   ObjectRow
@@ -152,9 +154,13 @@ pub const PORTAL: Table = "portal";
 pub const RECODED: Table = "recoded";
 /// The signed batches of recodings, and the queue of their releases.
 pub const SWAPS: Table = "swaps";
+/// The names of the authors that versions name by their ids.
+pub const AUTHORS: Table = "authors";
+/// The recent losses of each bucket, for its alarm.
+pub const LOSSES: Table = "losses";
 
 /// All tables of the state.
-pub const ALL: [Table; 43] = [
+pub const ALL: [Table; 45] = [
     TOTALS,
     NODES,
     DISKS,
@@ -198,6 +204,8 @@ pub const ALL: [Table; 43] = [
     PORTAL,
     RECODED,
     SWAPS,
+    AUTHORS,
+    LOSSES,
 ];
 
 /// The only partition for now.
@@ -357,9 +365,22 @@ pub(crate) fn history_key(subject: &[u8], time_ms: u64, index: u64) -> Bytes {
     [subject, &time_ms.to_be_bytes(), &index.to_be_bytes()].concat().into()
 }
 
-/// Key in `activity`.
-pub(crate) fn activity_key(tenant: &str, hour: u64, actor: &proto::wire::Actor) -> Bytes {
-    tenant_key(tenant, &[&hour.to_be_bytes(), actor.to_string().as_bytes()])
+/// The time of a key in `history`.
+pub(crate) fn history_time(key: &[u8]) -> Result<u64, StorageError> {
+    let time = key.last_chunk::<16>().and_then(|end| end.first_chunk());
+    time.map(|time| u64::from_be_bytes(*time))
+        .ok_or_else(|| corrupt(format!("a key of history has {} bytes", key.len())))
+}
+
+/// Key in `activity`. The bucket is empty below level 5.
+pub(crate) fn activity_key(tenant: &str, hour: u64, actor: &proto::wire::Actor, bucket: &str) -> Bytes {
+    let separator: &[u8] = if bucket.is_empty() { &[] } else { &[0] };
+    tenant_key(tenant, &[&hour.to_be_bytes(), actor.to_string().as_bytes(), separator, bucket.as_bytes()])
+}
+
+/// Key in `authors`.
+pub fn author_key(tenant: &str, author: u64) -> Bytes {
+    tenant_key(tenant, &[&author.to_be_bytes()])
 }
 
 /// Key in `revoked`.
@@ -537,7 +558,9 @@ mod tests {
         let of_version = version_history("t", "b", b"k", 258);
         assert_eq!(&of_version[..], b"\0\0t\0\x02b\0k\0\xff\xff\xff\xff\xff\xff\xfe\xfd");
         let actor = proto::wire::Actor { access_key: "K".into(), ..Default::default() };
-        assert_eq!(&activity_key("t", 7, &actor)[..], b"\0\0t\0\0\0\0\0\0\0\0\x07access key K");
+        assert_eq!(&activity_key("t", 7, &actor, "")[..], b"\0\0t\0\0\0\0\0\0\0\0\x07access key K");
+        assert_eq!(&activity_key("t", 7, &actor, "b")[..], b"\0\0t\0\0\0\0\0\0\0\0\x07access key K\0b");
+        assert_eq!(&author_key("t", 258)[..], b"\0\0t\0\0\0\0\0\0\0\x01\x02");
     }
 
     /// Keys parse back, and a key of another form is an error.

@@ -11,6 +11,7 @@ use crate::db::error::{Result, corrupt};
 use crate::db::gaps::{Gaps, SkippingView};
 use crate::db::pending::Pending;
 use crate::db::tables as t;
+use crate::db::tally::Tally;
 use crate::db::touched_rows::{self, TouchedRows};
 
 /// Rows that one scan reads where a whole range is walked.
@@ -33,6 +34,8 @@ pub(crate) struct Tx<'a> {
     pub(crate) access_key: String,
     /// The member for whom the portal acts, or nothing.
     pub(crate) person: String,
+    /// The id of the [author](crate::tenants::authors) of the command's changes. It is 0 below level 5.
+    pub(crate) author: u64,
     /// The leader has found that the command's tenant has too many deleted bytes.
     pub(crate) lacks_room: bool,
     pub(crate) tally: Tally,
@@ -84,6 +87,7 @@ impl<'a> Tx<'a> {
             caller: None,
             access_key: String::new(),
             person: String::new(),
+            author: 0,
             lacks_room: false,
             tally: Tally::default(),
             notices: Vec::new(),
@@ -259,18 +263,6 @@ where
         put(decode(table, value)?)
             .map_err(|error| corrupt(format!("a row of {table} is wrong")).because(error))
     })
-}
-
-/// The effects of one command on the objects of its tenant. Handlers add to it.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Tally {
-    pub(crate) put: wire::Quantity,
-    /// Versions that were replaced, deleted or expired.
-    pub(crate) lost: wire::Quantity,
-    pub(crate) settings: u64,
-    pub(crate) tags: u64,
-    pub(crate) acls: u64,
-    pub(crate) locks: u64,
 }
 
 /// The first id in a table whose keys are the ids of commands. These ids begin with their time.

@@ -16,6 +16,7 @@ use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
 use crate::globals::bounds::{EXTENTS_PER_COMMAND, work_of};
 use crate::guards::GuardLayer;
+use crate::guards::watch::caller;
 use crate::map::tasks::{Deletion, Ending, Job, Progress, Task};
 
 /// The numbers of rows that a command has deleted.
@@ -76,7 +77,8 @@ pub(crate) fn begin_deletion(
         is_of_tenant,
         versions: Progress::of(versions, bytes),
     };
-    let task = Task::new(id, tx.now, Job::Deletion(deletion));
+    let author = state.has_authors().then(|| caller(tx));
+    let task = Task { author, ..Task::new(id, tx.now, Job::Deletion(deletion)) };
     let row = task.to_row();
     state.put_task(tx, task);
     Ok(Outcome::Task(row))

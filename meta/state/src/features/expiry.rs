@@ -15,6 +15,7 @@ use wire::outcome::Outcome;
 use crate::db::error::Result;
 use crate::db::parse::command_id;
 use crate::db::tables as t;
+use crate::db::tally::Way;
 use crate::db::tx::{Tx, decode, row};
 use crate::globals::bounds::{EXTENTS_PER_COMMAND, ROW_BYTES_PER_EXTENT, work_of};
 use crate::versions::VersionLayer;
@@ -119,11 +120,6 @@ fn upload_has_expired(rules: &[ExpiryRule], key: &[u8], upload: CommandId, now: 
     })
 }
 
-fn rules_of(kv: &dyn KvRead, bucket: BucketId) -> Result<Vec<ExpiryRule>, StorageError> {
-    let settings: Option<wire::BucketSettings> = row(kv, t::BUCKET_SETTINGS, &t::number_key(bucket.0))?;
-    Ok(settings.unwrap_or_default().expiry)
-}
-
 /// Whether expiry is not held for the tenant of the command.
 pub fn may_expire(state: &VersionLayer, expire: &wire::Expire) -> bool {
     state.names_of(BucketId(expire.bucket)).is_some_and(|(tenant, _)| !state.is_held(tenant))
@@ -137,7 +133,10 @@ pub(crate) fn expire(state: &mut VersionLayer, tx: &mut Tx<'_>, expire: wire::Ex
         return Ok(Outcome::Done(true));
     }
     let bucket = BucketId(expire.bucket);
-    let rules = rules_of(&tx.view(), bucket)?;
+    let settings: Option<wire::BucketSettings> =
+        row(&tx.view(), t::BUCKET_SETTINGS, &t::number_key(bucket.0))?;
+    let wire::BucketSettings { expiry: rules, expiry_origins: origins, .. } = settings.unwrap_or_default();
+    let of_older_rules = tx.author;
     let kept_max = rules.iter().map(|rule| rule.older_kept as usize).max().unwrap_or_default();
     let mut extents = 0;
     let mut newer = NewerRows::default();
@@ -158,8 +157,11 @@ pub(crate) fn expire(state: &mut VersionLayer, tx: &mut Tx<'_>, expire: wire::Ex
         };
         tx.work += found.as_ref().map_or(0, work_of);
         let now_ms = state.retention_time().as_millis();
-        let is_due = |row: &_| rules.iter().any(|rule| position.has_expired(rule, &key, row, now_ms));
-        let Some(row) = found.filter(is_due) else { continue };
+        let Some(row) = found else { continue };
+        // If several rules apply, the loss belongs to the oldest. A later one has not changed the fate of the version.
+        let due = rules.iter().enumerate().filter(|(_, rule)| position.has_expired(rule, &key, &row, now_ms));
+        let due_origins = due.map(|(place, _)| origins.get(place).copied().unwrap_or_default());
+        let Some(origin) = due_origins.min_by_key(|origin| origin.set_ms) else { continue };
         // The latest version of a bucket with object lock only gets a marker.
         if !is_latest && state.release(&row, false).is_err() {
             continue;
@@ -169,7 +171,10 @@ pub(crate) fn expire(state: &mut VersionLayer, tx: &mut Tx<'_>, expire: wire::Ex
             (false, true) => version,
             (false, false) => NULL_VERSION,
         };
+        tx.author = if origin.author == 0 { of_older_rules } else { origin.author };
+        let known = tx.tally.losses.len();
         extents += state.delete_version(tx, bucket, &key, version, false)?.1;
+        tx.tally.set_way(known, Way::Expired { rule_set_ms: origin.set_ms });
     }
     for id in uploads {
         if state.is_spent(tx) {

@@ -10,7 +10,8 @@
 //! | [`expiry`] | objects and uploads that the rules of their bucket end |
 //! | [`deletion`] | the task that deletes a bucket with all its objects |
 //! | [`later_settings`] | the guard that keeps an intruder's settings off restored files |
-//! | [`restore`], [`undelete`] | a tenant or single files return to an earlier time |
+//! | [`restore`], [`undelete`] | a tenant or single files return to an earlier time, or the changes of some authors are undone |
+//! | [`trace`] | the history of a file, and the changes of an author |
 //! | [`recode`], [`profile_changes`] | stored data and buckets get another erasure code |
 //! | [`keys`] | new keys of tenants, rotation and erasure |
 //! | [`portal`] | the members of tenants, and their acts |
@@ -31,4 +32,5 @@ pub mod restore;
 pub mod shares;
 pub mod silent_puts;
 pub mod status;
+pub mod trace;
 pub mod undelete;

@@ -16,14 +16,15 @@ use crate::features::portal;
 use crate::tenants::TenantLayer;
 use crate::tenants::quota::Usage;
 
-const BY_BUCKET: [Table; 6] =
-    [t::BUCKETS, t::BUCKET_SETTINGS, t::OBJECTS, t::VERSIONS, t::NULLS, t::OPEN_UPLOADS];
-const BY_TENANT: [Table; 9] = [
+const BY_BUCKET: [Table; 7] =
+    [t::BUCKETS, t::BUCKET_SETTINGS, t::OBJECTS, t::VERSIONS, t::NULLS, t::OPEN_UPLOADS, t::LOSSES];
+const BY_TENANT: [Table; 10] = [
     t::LEDGERS,
     t::DELETED,
     t::PURGES,
     t::HISTORY,
     t::ACTIVITY,
+    t::AUTHORS,
     t::COPIES,
     t::POINTS,
     t::DEPARTURES,

@@ -18,6 +18,7 @@ use crate::db::tables as t;
 use crate::db::tx::{Tx, decode, row};
 use crate::features::restore;
 use crate::guards::GuardLayer;
+use crate::guards::watch::caller;
 use crate::tenants::bounds::Sharing;
 use crate::versions::ObjectEntry;
 use crate::versions::contents::share;
@@ -211,6 +212,8 @@ pub(crate) fn undelete_since(
     }
     let bucket = BucketId(state.bucket(&undelete.tenant, &undelete.bucket)?.id);
     state.check_counted_bytes(&undelete.tenant, Sharing::Restore)?;
+    let author = caller(tx);
+    state.act_as(tx, &author);
     let mut restored = 0;
     for history in History::of(state, &undelete.tenant, &undelete.bucket, since_ms) {
         for wire::Restorable { key, version, replaces, .. } in &undelete.versions {
@@ -231,6 +234,9 @@ pub(crate) fn undelete_since(
             restore::tell_restore(state, tx, &undelete.tenant, &undelete.bucket)?;
             restored += 1;
         }
+    }
+    if restored > 0 {
+        state.note_author(tx, &undelete.tenant, &author)?;
     }
     Ok(restored)
 }

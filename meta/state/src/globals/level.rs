@@ -40,6 +40,11 @@ impl GlobalLayer {
         self.level() >= Level::RECOVERY
     }
 
+    /// Whether changes have authors.
+    pub fn has_authors(&self) -> bool {
+        self.level() >= Level::AUTHORS
+    }
+
     /// Refuses a change that some servers may not know yet.
     ///
     /// # Errors

@@ -4,7 +4,9 @@
 //! | --- | --- |
 //! | [`watch`] | each change of a tenant is admitted before its handler, and counted afterwards |
 //! | [`freeze`] | a frozen tenant loses no version |
-//! | [`losses`], [`activity`] | the losses of 24 hours raise the alarm, which names their cause |
+//! | [`activity`], [`scratch`] | the changes of each author are counted by bucket and hour, and scratch objects are told from losses |
+//! | [`losses`] | the losses of 24 hours stay within the limits of the tenant and of the access key |
+//! | [`alarm`], [`tenant_alarm`] | large losses raise an alarm for each suspect; below level 5, one for the tenant |
 //! | [`purge`] | a deleted version stays for its whole grace, unless disks are proven to be full |
 //! | [`time`] | cluster time needs the signatures of a majority, and its jumps end no retention |
 //! | [`requests`] | operators sign the changes that weaken protection |
@@ -20,6 +22,7 @@
 //! [`Approval::Signatures`](proto::commands::Approval).
 
 pub mod activity;
+pub(crate) mod alarm;
 pub(crate) mod allowance;
 pub mod audit;
 pub mod drops;
@@ -30,6 +33,8 @@ pub(crate) mod losses;
 pub mod purge;
 pub(crate) mod requests;
 pub(crate) mod revocations;
+pub(crate) mod scratch;
+mod tenant_alarm;
 #[cfg(test)]
 mod testing;
 pub mod time;

@@ -238,14 +238,16 @@ impl GuardLayer {
         self.forget_deleted_tenant(tx, tenant)
     }
 
-    /// Removes the ledger and the activity of a deleted tenant when its last row is purged.
+    /// Removes the ledger, the activity and the authors of a deleted tenant when its last row is purged.
     pub(crate) fn forget_deleted_tenant(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
         let is_in_use = self.tenant_rows().contains_key(tenant)
             || self.tasks().active().any(|task| task.tenant() == Some(tenant));
         if !is_in_use && self.ledger(tenant).is_some_and(|ledger| ledger.row_bytes == 0) {
             let base = t::tenant_key(tenant, &[]);
-            for (key, _) in tx.scan(t::ACTIVITY, &KeyRange::prefix(&base), usize::MAX)? {
-                tx.delete(t::ACTIVITY, key);
+            for table in [t::ACTIVITY, t::AUTHORS] {
+                for (key, _) in tx.scan(table, &KeyRange::prefix(&base), usize::MAX)? {
+                    tx.delete(table, key);
+                }
             }
             self.remove_ledger(tx, tenant);
         }

@@ -1,7 +1,7 @@
 //! Watches each change of a tenant, from level 3 on. `docs/protection.md` describes the effects for operators.
 //!
 //! An intruder uses the same commands as the tenant's programs, so no single handler can be trusted to notice an attack. Instead, each
-//! handler runs between two steps. [`begin_watch`](GuardLayer::begin_watch) asks the [freeze](super::freeze).
+//! handler runs between two steps. [`begin_watch`](GuardLayer::begin_watch) asks the [freeze](super::freeze), and names the author.
 //! [`end_watch`](GuardLayer::end_watch) keeps the replaced settings, and counts the [activity](super::activity) and the
 //! [losses](super::losses). So an alarm or a limit takes effect in the same entry of the log, on all servers.
 
@@ -10,8 +10,10 @@ use proto::{BucketId, TaskId, wire};
 use wire::command::Action;
 
 use crate::db::error::Result;
-use crate::db::tx::{Tally, Tx};
+use crate::db::tally::Tally;
+use crate::db::tx::Tx;
 use crate::guards::GuardLayer;
+use crate::guards::activity::Judging;
 use crate::versions::history::{self, BucketState};
 
 /// The way in which a command changes a tenant.
@@ -49,7 +51,9 @@ pub(crate) struct Watch {
     event: Option<wire::Event>,
     /// The event concerns the tenant itself, and not only its buckets.
     is_of_tenant: bool,
-    counts_losses: bool,
+    judging: Judging,
+    /// The rows that the command had written before its handler.
+    rows_before: u64,
 }
 
 /// The tenant in whose name a request writes, if that takes space on disks or metadata servers.
@@ -100,13 +104,14 @@ fn requested_effect(action: &Action) -> Option<(&str, Effect<'_>)> {
 
 impl GuardLayer {
     /// Admits a command that changes a tenant, and notes what [`end_watch`](Self::end_watch) needs. `None` for other commands.
-    pub(crate) fn begin_watch(&self, tx: &Tx<'_>, action: &Action) -> Result<Option<Watch>> {
+    pub(crate) fn begin_watch(&self, tx: &mut Tx<'_>, action: &Action) -> Result<Option<Watch>> {
         if !self.has_ledgers() {
             return Ok(None);
         }
         let Some((tenant, effect)) = self.effect(action) else { return Ok(None) };
         let actor = self.actor(tx, action, tenant);
         self.admit(tx, tenant, effect, &actor)?;
+        self.act_as(tx, &actor);
 
         let names = match effect {
             Effect::DeletesBuckets("") => self.bucket_names(tenant).collect(),
@@ -127,18 +132,37 @@ impl GuardLayer {
             let text = action.audit(AuditContext { by_operator: true, level: self.level() });
             event = text.map(|text| history::event(tx, actor.clone(), text.name, &text.detail));
         }
-        let counts_losses = effect != Effect::Restores;
-        Ok(Some(Watch { tenant: tenant.to_owned(), actor, buckets, event, is_of_tenant, counts_losses }))
+        let judging = if effect == Effect::Restores { Judging::Nothing } else { Judging::AlarmAndLimits };
+        let rows_before = tx.rows_written;
+        Ok(Some(Watch {
+            tenant: tenant.to_owned(),
+            actor,
+            buckets,
+            event,
+            is_of_tenant,
+            judging,
+            rows_before,
+        }))
     }
 
     /// Records the effects of a command whose handler has succeeded. Its losses may raise the alarm, or freeze the tenant.
     pub(crate) fn end_watch(&mut self, tx: &mut Tx<'_>, watch: Option<Watch>) -> Result<()> {
-        let Some(Watch { tenant, actor, buckets, event, is_of_tenant, counts_losses }) = watch else {
+        let Some(Watch { tenant, actor, buckets, event, is_of_tenant, judging, rows_before }) = watch else {
             return Ok(());
         };
+        // The activity notes its author once an hour, so a put does not have to look it up.
+        if tx.tally == Tally::default() && tx.rows_written > rows_before {
+            self.note_author(tx, &tenant, &actor)?;
+        }
         if let Some(event) = event {
             for (bucket, before) in buckets {
-                if self.remember_bucket_state(tx, &tenant, &bucket, before, &event)? {
+                let Some(change) = self.remember_bucket_state(tx, &tenant, &bucket, before, &event)? else {
+                    continue;
+                };
+                if self.has_authors() {
+                    let tally = Tally { settings: 1, has_weakened: change.weakens, ..Tally::default() };
+                    self.record_activity(tx, &tenant, &actor, &bucket, &tally)?;
+                } else {
                     tx.tally.settings += 1;
                 }
             }
@@ -146,25 +170,39 @@ impl GuardLayer {
                 self.remember_event(tx, &tenant, event)?;
             }
         }
-        let tally = std::mem::take(&mut tx.tally);
-        if tally != Tally::default() {
-            self.record_activity(tx, &tenant, &actor, tally)?;
-        }
-        if tally.lost.versions > 0 && counts_losses {
-            self.count_losses(tx, &tenant, &actor, tally.lost)?;
-        }
-        Ok(())
+        self.account_for(tx, &tenant, &actor, judging)
     }
 
     /// Counts the effects of a member's undelete like those of a client, since the member's account may be stolen.
     pub(crate) fn count_own_undelete(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
-        let actor = caller(tx);
-        let tally = std::mem::take(&mut tx.tally);
-        self.record_activity(tx, tenant, &actor, tally)?;
-        if tally.lost.versions > 0 {
-            self.count_losses(tx, tenant, &actor, tally.lost)?;
+        let member = caller(tx);
+        let judging = if self.has_authors() && self.may_be_repairing(tenant, &member) {
+            Judging::OnlyLimits
+        } else {
+            Judging::AlarmAndLimits
+        };
+        self.account_for(tx, tenant, &member, judging)
+    }
+
+    /// Counts a step of a restore that a member of the portal has begun, for the same reason.
+    pub(crate) fn count_own_restore(
+        &mut self,
+        tx: &mut Tx<'_>,
+        tenant: &str,
+        member: &wire::Actor,
+    ) -> Result<()> {
+        if tx.tally.losses.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        let judging =
+            if self.may_be_repairing(tenant, member) { Judging::Nothing } else { Judging::AlarmAndLimits };
+        self.account_for(tx, tenant, member, judging)
+    }
+
+    /// Whether only others have raised an alarm. The repair of an attack must not make the member a suspect.
+    fn may_be_repairing(&self, tenant: &str, member: &wire::Actor) -> bool {
+        let alarms = self.ledger(tenant).map_or(&[][..], wire::Ledger::alarms);
+        !alarms.is_empty() && alarms.iter().all(|alarm| alarm.actor.as_ref() != Some(member))
     }
 
     /// The tenant that an action changes.
@@ -197,7 +235,10 @@ impl GuardLayer {
         let of_cluster = |identity: String| wire::Actor { identity, ..Default::default() };
         match action {
             Action::Expire(_) => of_cluster(wire::Actor::EXPIRY_RULES.to_owned()),
-            Action::Clear(clear) => of_cluster(format!("task {}", clear.task)),
+            Action::Clear(clear) => {
+                let author = self.tasks().get(TaskId(clear.task)).and_then(|task| task.author.clone());
+                author.unwrap_or_else(|| of_cluster(format!("task {}", clear.task)))
+            }
             _ if self.access_key_rows().get(&tx.access_key).is_some_and(|key| key.tenant == tenant) => {
                 wire::Actor { access_key: tx.access_key.clone(), ..Default::default() }
             }

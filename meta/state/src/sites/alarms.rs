@@ -13,11 +13,14 @@ use super::rows::{has_same_content, is_open};
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
+use crate::guards::scratch::{self, Counting, YoungLoss};
 use crate::sites::SiteLayer;
 use crate::sites::tenant_keys::contradiction;
 
 /// The days whose losses count towards the alarm.
 const LOSS_DAYS: u64 = 7;
+/// The days whose losses an open alarm keeps.
+const EVIDENCE_DAYS: u64 = 31;
 /// The clocks of the two sites may differ by this much, so a retention that ends sooner raises no conflict.
 const CLOCKS_APART_MS: u64 = HOUR_MS;
 /// The access keys and settings of a tenant may change by this much on a day on which a budget is used up.
@@ -104,9 +107,66 @@ impl SiteLayer {
             && new.version != 0
             && let Some(replaced) = replaced_version(tx, head, key, new)?
         {
-            self.count_loss(tx, &of.tenant, replaced.size);
+            self.watch_loss(tx, of, &replaced, new.is_marker);
+        }
+        if old.is_none() && new.version != 0 && !new.is_marker {
+            self.watch_new_key(tx, of, key)?;
         }
         Ok(())
+    }
+
+    /// A key that no point has makes up for a lost scratch object.
+    fn watch_new_key(&mut self, tx: &mut Tx<'_>, of: &Collection, key: &Bytes) -> Result<()> {
+        if self.sites.tenants.get(&of.tenant).is_none_or(|tenant| tenant.scratch.is_none()) {
+            return Ok(());
+        }
+        if tx.scan(t::COPIES, &rows_of_key(of, key), 1)?.is_empty() {
+            self.change_tenant_copy(tx, &of.tenant, |tenant| scratch::add_keys(&mut tenant.scratch, 1));
+        }
+        Ok(())
+    }
+
+    /// Counts a lost version, unless it is routine or a scratch object. The vault does not learn who has deleted it, and believes only
+    /// the routines that its own operators have accepted.
+    fn watch_loss(&mut self, tx: &mut Tx<'_>, of: &Collection, row: &ObjectRow, may_be_pruned: bool) {
+        let now_ms = tx.now.as_millis();
+        let tenant = self.sites.tenants.get(&of.tenant);
+        let pruned_after_ms = tenant.and_then(|tenant| tenant.pruned_after_ms.get(&of.bucket));
+        if may_be_pruned && pruned_after_ms.is_some_and(|ms| now_ms.saturating_sub(row.modified_ms) >= *ms) {
+            return;
+        }
+        if !self.has_authors() || !scratch::is_young(row.modified_ms, now_ms) {
+            return self.count_loss(
+                tx,
+                &of.tenant,
+                Counting { lost: Quantity::version(row.size), first_ms: now_ms },
+            );
+        }
+        let highest_version = self.vault().highest_version;
+        let loss = YoungLoss { version: row.version, bytes: row.size, now_ms, highest_version };
+        let stored = self.newest_size(&of.tenant);
+        let mut counting = None;
+        self.change_tenant_copy(tx, &of.tenant, |tenant| {
+            let percent = tenant.alarm_percent.unwrap_or(ALARM_PERCENT);
+            // The bytes do not decide, since a scratch object may be huge.
+            let are_many = |missing: Quantity| {
+                missing.versions >= ALARM_VERSIONS_MIN
+                    || is_mass_change(Quantity { bytes: 0, ..missing }, stored, percent)
+            };
+            counting = scratch::add_loss(&mut tenant.scratch, loss, are_many);
+        });
+        if let Some(counting) = counting {
+            self.count_loss(tx, &of.tenant, counting);
+        }
+    }
+
+    /// The size of a tenant's newest points.
+    fn newest_size(&self, tenant: &str) -> Quantity {
+        let mut stored = Quantity::default();
+        for point in self.heads_of(tenant).flat_map(|head| &head.newest) {
+            stored.add(point.summary().quantity());
+        }
+        stored
     }
 
     /// Raises the alarms for a version that the source has dropped, or has replaced by `new`.
@@ -141,7 +201,7 @@ impl SiteLayer {
             self.raise_conflict(tx, &of.tenant, &conflict);
         }
         if new.is_none() && !old.is_marker {
-            self.count_loss(tx, &of.tenant, old.size);
+            self.watch_loss(tx, of, old, true);
         }
     }
 
@@ -159,31 +219,34 @@ impl SiteLayer {
     }
 
     /// Compares the losses since each of the last days with the size on that day.
-    fn count_loss(&mut self, tx: &mut Tx<'_>, name: &str, bytes: u64) {
-        let (day, now_ms) = (self.today(), tx.now.as_millis());
+    fn count_loss(&mut self, tx: &mut Tx<'_>, name: &str, counting: Counting) {
+        let (day, now_ms, has_authors) = (self.today(), tx.now.as_millis(), self.has_authors());
         let last = self.sites.tenants.get(name).and_then(|tenant| tenant.losses.last());
-        let mut stored = Quantity::default();
+        let mut new_day = None;
         if last.is_none_or(|last| last.day != day) {
-            self.heads_of(name)
-                .flat_map(|head| &head.newest)
-                .for_each(|point| stored.add(point.summary().quantity()));
+            let stored = self.newest_size(name);
             if stored.versions == 0 {
                 return;
             }
+            let first_ms = if has_authors { counting.first_ms } else { 0 };
+            new_day = Some(wire::LossDay { day, lost: None, stored: Some(stored), first_ms });
         }
         self.change_tenant_copy(tx, name, |tenant| {
-            tenant.losses.retain(|loss| loss.day.abs_diff(day) < LOSS_DAYS);
-            tenant.losses.extend((stored.versions > 0).then_some(wire::LossDay {
-                day,
-                lost: None,
-                stored: Some(stored),
-            }));
+            // The days of an open alarm are its evidence.
+            let days = if tenant.mass_change_began_ms == 0 { LOSS_DAYS } else { EVIDENCE_DAYS };
+            tenant.losses.retain(|loss| loss.day.abs_diff(day) < days);
+            tenant.losses.extend(new_day);
             let percent = tenant.alarm_percent.unwrap_or(ALARM_PERCENT);
+            let mut is_large = false;
             for loss in &mut tenant.losses {
-                let (lost, stored) = (loss.lost.get_or_insert_default(), loss.stored.unwrap_or_default());
-                lost.add(Quantity::version(bytes));
-                if tenant.mass_change_ms == 0 && is_mass_change(*lost, stored, percent) {
-                    tenant.mass_change_ms = now_ms;
+                let lost = loss.lost.get_or_insert_default();
+                lost.add(counting.lost);
+                is_large |= is_mass_change(*lost, loss.stored.unwrap_or_default(), percent);
+            }
+            if is_large && tenant.mass_change_ms == 0 {
+                tenant.mass_change_ms = now_ms;
+                if has_authors {
+                    tenant.mass_change_began_ms = began_ms(&tenant.losses).min(counting.first_ms);
                 }
             }
         });
@@ -198,12 +261,29 @@ impl SiteLayer {
                 "the points of a tenant can be dropped only after a take-over: until then, shorten --keep",
             ));
         }
+        for (bucket, age_ms) in &accept.pruned_after_ms {
+            if *age_ms == 0 || self.heads_of(&accept.tenant).all(|head| head.collection().bucket != *bucket) {
+                return Err(invalid(format!(
+                    "the vault has no copy of bucket {}, or its routine has no age",
+                    quoted(bucket)
+                )));
+            }
+        }
         self.change_tenant_copy(tx, &accept.tenant, |tenant| {
+            let ages = if accept.pruned_after_ms.is_empty() {
+                &tenant.pruned_after_ms
+            } else {
+                &accept.pruned_after_ms
+            };
+            let pruned_after_ms = ages.clone();
             *tenant = TenantCopy {
                 alarm_percent: accept.alarm_percent.or(tenant.alarm_percent),
                 drops_history: accept.drops_history || tenant.drops_history,
                 losses: Vec::new(),
                 mass_change_ms: 0,
+                mass_change_began_ms: 0,
+                pruned_after_ms,
+                scratch: None,
                 conflict_ms: 0,
                 conflict: String::new(),
                 gap_ms: 0,
@@ -228,6 +308,27 @@ impl SiteLayer {
     }
 }
 
+/// The time of the first loss on the first day that has a tenth of all losses. The threshold is passed in the middle of an attack, so
+/// that moment would be too late.
+fn began_ms(days: &[wire::LossDay]) -> u64 {
+    let since = |place: usize| days.get(place).and_then(|day| day.lost).unwrap_or_default();
+    let all = since(0);
+    for (place, day) in days.iter().enumerate() {
+        let own = since(place).less(since(place + 1));
+        if own.versions >= all.versions / 10 || own.bytes > all.bytes / 10 {
+            // A day from before level 5 has no such time.
+            return if day.first_ms == 0 { day.day * DAY_MS } else { day.first_ms };
+        }
+    }
+    u64::MAX
+}
+
+/// The rows of all versions of a key, in all points.
+fn rows_of_key(of: &Collection, key: &Bytes) -> env::KeyRange {
+    let name = |version| keys::copy(of, &RowName { key: key.clone(), version, point: 0 });
+    keys::between(&name(u64::MAX), &name(0))
+}
+
 /// The version of a recovery point that `new` turns into an older version. A replaced `null` version counts when it leaves.
 fn replaced_version(tx: &Tx<'_>, head: &CopyHead, key: &Bytes, new: &ObjectRow) -> Result<Option<ObjectRow>> {
     // Only an import dates a version before a point that lacks it. A source that forges this date has destroyed nothing yet.
@@ -237,9 +338,8 @@ fn replaced_version(tx: &Tx<'_>, head: &CopyHead, key: &Bytes, new: &ObjectRow) 
     {
         return Ok(None);
     }
-    let name = |version| keys::copy(head.collection(), &RowName { key: key.clone(), version, point: 0 });
     let mut highest_arrival = 0;
-    for (_, value) in tx.scan(t::COPIES, &keys::between(&name(u64::MAX), &name(0)), TOP_ROWS_MAX)? {
+    for (_, value) in tx.scan(t::COPIES, &rows_of_key(head.collection(), key), TOP_ROWS_MAX)? {
         let row: ObjectRow = decode(t::COPIES, value)?;
         if row.stay.is_some_and(|stay| stay.includes(head.open_point() - 1)) {
             // Only the first of several new versions replaces the top of the point.

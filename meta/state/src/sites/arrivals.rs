@@ -295,7 +295,7 @@ impl SiteLayer {
         is_restore: bool,
     ) -> Result<()> {
         let continues_import = !is_restore && found.row.as_ref().is_some_and(|latest| latest.arrived_ms != 0);
-        let lost = tx.tally.lost;
+        let known = tx.tally.losses.len();
         if row.is_marker {
             self.delete_version(tx, bucket, key, 0, false)?;
             let marker = numbered_version(&tx.view(), bucket, key, row.version)?.unwrap_or_default();
@@ -312,7 +312,7 @@ impl SiteLayer {
             self.place_as_it_is(tx, bucket, key, found, row)?;
         }
         if continues_import {
-            tx.tally.lost = lost;
+            tx.tally.losses.truncate(known);
         }
         Ok(())
     }

@@ -107,7 +107,11 @@ impl SiteLayer {
         }
         self.forget_access_keys(tx, &of.tenant);
         self.remove_tenant_row(tx, &of.tenant);
-        self.change_ledger(tx, &of.tenant, |ledger| (ledger.frozen, ledger.alarm) = (None, None));
+        self.change_ledger(tx, &of.tenant, |ledger| {
+            ledger.frozen = None;
+            ledger.alarm = None;
+            ledger.suspects.clear();
+        });
         self.forget_deleted_tenant(tx, &of.tenant)
     }
 

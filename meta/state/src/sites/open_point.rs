@@ -8,7 +8,7 @@ use proto::limits::{BUCKET_TAGS_MAX, COPY_ROWS_MAX, DAY_MS, VERSIONS_PER_MS_MAX}
 use proto::prost::Message;
 use proto::text::quoted;
 use proto::wire::{self, Collection, CopyHead, CopyRow, LockMode, ObjectRow, Stay};
-use proto::{BucketId, ObjectKey};
+use proto::{BucketId, Level, ObjectKey};
 use wire::outcome::Outcome;
 
 use super::arrivals::{Content, check_batch, check_version};
@@ -21,6 +21,9 @@ use crate::sites::SiteLayer;
 use crate::sites::tenant_keys::{has_valid_keys, tells_of_removal};
 use crate::tenants::{access_keys, changed_rate_limit, public, rules};
 use crate::versions::contents::share;
+
+/// The name and the description of a real author are shorter.
+const AUTHOR_BYTES_MAX: usize = 2 << 10;
 
 /// A checked change of one row. A version without `content` keeps the bytes of the old row.
 struct Replacement {
@@ -125,7 +128,7 @@ impl SiteLayer {
     fn check_row(&self, of: &Collection, row: &CopyRow) -> Result<()> {
         let wire::Object { key, version, .. } = row.object();
         if row.is_record() || !of.is_bucket() {
-            return check_record(of, row, self.has_vault_guards(), self.level());
+            return check_record(of, row, self.level());
         }
         if *version > self.totals.cluster_time_ms.saturating_add(DAY_MS).saturating_mul(VERSIONS_PER_MS_MAX) {
             return Err(invalid(format!(
@@ -175,8 +178,9 @@ pub(super) fn enter(tx: &mut Tx<'_>, head: &mut CopyHead, key: &Bytes, locked_un
 }
 
 /// Checks a record as the command that sets it would, so that a take-over can rely on it.
-fn check_record(of: &Collection, row: &CopyRow, has_guards: bool, level: proto::Level) -> Result<()> {
+fn check_record(of: &Collection, row: &CopyRow, level: Level) -> Result<()> {
     let key = &row.object().key;
+    let (has_guards, has_authors) = (level >= Level::VAULT_GUARDS, level >= Level::AUTHORS);
     if of.is_audit() {
         ObjectKey::parse(key.clone())?;
         parse::<wire::AuditRecord>(row, |_| true)?;
@@ -184,7 +188,7 @@ fn check_record(of: &Collection, row: &CopyRow, has_guards: bool, level: proto::
         let is_known = |it: &wire::BucketRecord| {
             let policy = it.settings.as_ref().and_then(|settings| settings.policy.as_ref());
             let knows_policy = policy.is_none_or(|policy| policy.level() <= level);
-            knows_policy && (has_guards || !tells_of_publishing(it))
+            knows_policy && (has_guards || !tells_of_publishing(it)) && (has_authors || !tells_of_authors(it))
         };
         let settings = parse(row, |it| key.is_empty() && is_known(it))?.settings.unwrap_or_default();
         public::check(&settings)?;
@@ -196,9 +200,13 @@ fn check_record(of: &Collection, row: &CopyRow, has_guards: bool, level: proto::
         })?
         .rate_limit;
         changed_rate_limit(Default::default(), limit.unwrap_or_default())?;
+    } else if wire::Author::has_record_key(key) {
+        parse(row, |it: &wire::Author| {
+            has_authors && it.record_key() == *key && it.encoded_len() <= AUTHOR_BYTES_MAX
+        })?;
     } else {
         access_keys::check(&parse(row, |it: &wire::AccessKey| {
-            let is_known = has_guards || it.level_of_rights() < proto::Level::SELF_SERVICE;
+            let is_known = has_guards || it.level_of_rights() < Level::SELF_SERVICE;
             it.id == *key && it.tenant == of.tenant && it.losses.is_empty() && is_known
         })?)?;
     }
@@ -210,6 +218,11 @@ fn tells_of_publishing(record: &wire::BucketRecord) -> bool {
     let has_newer =
         |it: &wire::BucketSettings| it.policy.is_some() || it.website.is_some() || !it.echoes.is_empty();
     record.allows_public || record.has_short_name || record.settings.iter().any(has_newer)
+}
+
+/// Whether the record has a field of level 5.
+fn tells_of_authors(record: &wire::BucketRecord) -> bool {
+    record.routine.is_some() || record.settings.iter().any(|settings| !settings.expiry_origins.is_empty())
 }
 
 fn parse<M: Message + Default>(row: &CopyRow, fits: impl Fn(&M) -> bool) -> Result<M> {

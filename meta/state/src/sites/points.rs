@@ -168,15 +168,29 @@ pub fn get_vault(
         copies.push(wire::CollectionCopy { head: Some(head.clone()), point });
     }
     let (more, level, time_ms) = (heads.next().is_some(), state.level().number(), wall.as_millis());
-    let began =
-        |it: &wire::TenantCopy| [it.mass_change_ms, it.conflict_ms].into_iter().filter(|ms| *ms != 0).min();
+    let began = |it: &wire::TenantCopy| {
+        [it.losses_began_ms(), it.conflict_ms].into_iter().filter(|ms| *ms != 0).min()
+    };
     let alarms_ms = state
         .sites
         .tenants
         .iter()
         .filter_map(|(name, tenant)| Some((name.clone(), began(tenant)?)))
         .collect();
-    Ok(wire::GetVaultReply { vault: Some(state.vault().clone()), alarms_ms, copies, more, level, time_ms })
+    let mut mass_changes = Vec::new();
+    if get.after.is_none() {
+        let alarmed = state.sites.tenants.values().filter(|tenant| tenant.mass_change_began_ms != 0);
+        // The reply has no room for the routines of all buckets.
+        mass_changes.extend(alarmed.take(LIST_PAGE_MAX).map(|tenant| wire::TenantCopy {
+            tenant: tenant.tenant.clone(),
+            losses: tenant.losses.clone(),
+            mass_change_ms: tenant.mass_change_ms,
+            mass_change_began_ms: tenant.mass_change_began_ms,
+            ..Default::default()
+        }));
+    }
+    let vault = Some(state.vault().clone());
+    Ok(wire::GetVaultReply { vault, alarms_ms, copies, more, level, time_ms, mass_changes })
 }
 
 /// A page of the points of a collection.

@@ -31,6 +31,7 @@ pub(crate) fn to_copy(key: &Bytes, row: &ObjectRow) -> CopyRow {
         record: if row.version == 0 { row.inline.clone() } else { Bytes::new() },
         point: row.stay.unwrap_or_default().arrived,
         is_missing: row.is_missing,
+        author: row.author,
     }
 }
 
@@ -62,6 +63,7 @@ pub(super) fn from_copy(row: &CopyRow) -> ObjectRow {
         is_marker,
         inline,
         is_missing: row.is_missing,
+        author: row.author,
         ..Default::default()
     }
 }
@@ -133,7 +135,8 @@ pub(super) fn is_open(row: &ObjectRow) -> bool {
 
 /// Whether two rows differ in nothing but their tags, their ACLs, their locks and their placement.
 pub(super) fn has_same_content(one: &ObjectRow, other: &ObjectRow) -> bool {
-    describe(&Bytes::new(), one).constant() == describe(&Bytes::new(), other).constant()
+    one.author == other.author
+        && describe(&Bytes::new(), one).constant() == describe(&Bytes::new(), other).constant()
 }
 
 /// A copy, or a version of the cluster's own buckets, which may be deleted.

@@ -15,10 +15,13 @@ use crate::db::tables as t;
 use crate::db::tx::row;
 use crate::guards::audit::list_audit;
 use crate::sites::SiteLayer;
+use crate::tenants::authors;
 use crate::versions::older::numbered_version;
 
 /// Most changes on one page. A point is complete when one page reaches the end of the feed, so pages are long.
 const CHANGES_MAX: usize = 8192;
+/// The authors of one tenant whose names a vault copies. It knows further ones only by their ids.
+const AUTHORS_MAX: usize = 4096;
 
 impl SiteLayer {
     fn lineage(&self) -> Option<wire::Lineage> {
@@ -28,7 +31,7 @@ impl SiteLayer {
         })
     }
 
-    /// The settings of a bucket, or the settings and access keys of a tenant, in their order.
+    /// The settings of a bucket, or the settings, access keys and authors of a tenant, in their order.
     pub(super) fn records(&self, kv: &dyn KvRead, of: &Collection) -> Result<Vec<CopyRow>> {
         if let Ok(bucket) = self.bucket(&of.tenant, &of.bucket) {
             let wire::BucketRow {
@@ -38,6 +41,7 @@ impl SiteLayer {
                 is_quota_of_tenant,
                 allows_public,
                 has_short_name,
+                routine,
                 ..
             } = *bucket;
             let lock = bucket.lock.map(|lock| wire::BucketLock { retained_until_ms: 0, holds: 0, ..lock });
@@ -51,6 +55,7 @@ impl SiteLayer {
                 settings,
                 allows_public,
                 has_short_name,
+                routine,
             };
             return Ok(vec![CopyRow::of_record("", &record)]);
         }
@@ -77,7 +82,13 @@ impl SiteLayer {
                 &wire::AccessKey { losses: Vec::new(), last_use: None, ..key.clone() },
             )
         });
-        Ok([CopyRow::of_record("", &record)].into_iter().chain(keys).collect())
+        let mut records = Vec::from_iter([CopyRow::of_record("", &record)].into_iter().chain(keys));
+        if self.has_authors() {
+            records
+                .extend(authors::list(kv, &of.tenant, 0, AUTHORS_MAX)?.iter().map(wire::Author::to_record));
+            records.sort_by_key(CopyRow::name);
+        }
+        Ok(records)
     }
 
     /// A collection that does not exist is empty.

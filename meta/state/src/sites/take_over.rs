@@ -183,6 +183,7 @@ impl SiteLayer {
             let has_short_name = record.has_short_name && self.short_name_holder(&of.bucket).is_none();
             self.change_bucket(tx, id, |row| {
                 row.allows_public = record.allows_public;
+                row.routine = record.routine;
                 row.has_short_name |= has_short_name;
                 row.set_versioning(if record.lock.is_some() {
                     Versioning::Enabled
@@ -211,6 +212,9 @@ impl SiteLayer {
             self.change_ledger(tx, &of.tenant, |ledger| {
                 (ledger.limit, ledger.alarm_percent) = (limit, alarm_percent)
             });
+        } else if wire::Author::has_record_key(key) {
+            let author: wire::Author = decode(t::COPIES, record)?;
+            tx.put(t::AUTHORS, t::author_key(&of.tenant, author.id()), &author);
         } else if !self.vault().take_over.unwrap_or_default().without_access_keys {
             let key: wire::AccessKey = decode(t::COPIES, record)?;
             // The points of two tenants may be of different times, between which an id was used again.

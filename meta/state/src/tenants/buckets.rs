@@ -12,7 +12,7 @@ use crate::db::parse::next_id;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
 use crate::map::profiles::SMALL_SUFFIX;
-use crate::tenants::{TenantLayer, public, quota, row_of, rules};
+use crate::tenants::{TenantLayer, authors, public, quota, row_of, rules};
 
 impl TenantLayer {
     pub(crate) fn create_bucket(&mut self, tx: &mut Tx<'_>, create: wire::CreateBucket) -> Result<Outcome> {
@@ -85,6 +85,7 @@ impl TenantLayer {
         }
         tx.delete(t::BUCKETS, t::number_key(id));
         tx.delete(t::BUCKET_SETTINGS, t::number_key(id));
+        self.forget_losses_of_bucket(tx, BucketId(id));
         if let Some(row) = self.buckets.remove(&BucketId(id)) {
             self.bucket_ids.remove(&(TenantId(row.tenant), row.name));
         }
@@ -105,7 +106,15 @@ impl TenantLayer {
     /// Removes a bucket that its task has emptied. Its name may belong to a new bucket by now.
     pub(crate) fn remove_nameless_bucket(&mut self, tx: &mut Tx<'_>, bucket: BucketId) {
         tx.delete(t::BUCKETS, t::number_key(bucket.0));
+        self.forget_losses_of_bucket(tx, bucket);
         self.buckets.remove(&bucket);
+    }
+
+    /// The losses of the bucket count from zero for its alarm.
+    pub(crate) fn forget_losses_of_bucket(&self, tx: &mut Tx<'_>, bucket: BucketId) {
+        if self.has_authors() {
+            tx.delete(t::LOSSES, t::number_key(bucket.0));
+        }
     }
 
     pub(crate) fn set_bucket(&mut self, tx: &mut Tx<'_>, set: wire::SetBucket) -> Result<Outcome> {
@@ -113,6 +122,9 @@ impl TenantLayer {
         if set.encrypts == Some(false) && self.requires_encryption(&set.tenant) {
             let sentence = format!("the operators require encryption for tenant {}: ask them", set.tenant);
             return Err(refuse(ErrorCode::WrongBucketState, sentence));
+        }
+        if set.routine.is_some() {
+            check_may_declare_routine(tx)?;
         }
         let key = t::number_key(id.0);
         let tags = set.tags.map(|tags| tags.tags);
@@ -127,7 +139,13 @@ impl TenantLayer {
         let bytes_before = before.encoded_len();
         let sets_lists = tags.is_some() || rules.is_some() || cors.is_some() || set.policy.is_some();
         let sets_policy = public::changed(None, set.policy.clone()).is_some();
+        let origin = wire::RuleOrigin { author: tx.author, set_ms: tx.now.as_millis() };
+        let expiry_origins = match &rules {
+            Some(rules) => authors::rule_origins(&before, rules, origin),
+            None => before.expiry_origins.clone(),
+        };
         let settings = wire::BucketSettings {
+            expiry_origins,
             tags: tags.unwrap_or(before.tags),
             expiry: rules.unwrap_or(before.expiry),
             cors: cors.unwrap_or(before.cors),
@@ -178,6 +196,7 @@ impl TenantLayer {
             quota::set(&mut row.quota, quota);
             row.is_quota_of_tenant = by_tenant && row.quota.is_some();
         }
+        row.routine = public::changed(row.routine, set.routine);
         row.allows_public = allows_public;
         row.has_short_name |= takes_short_name;
         tx.put(t::BUCKETS, key, row);
@@ -245,6 +264,7 @@ impl TenantLayer {
             quota: row.quota,
             allows_public: row.allows_public,
             has_short_name: row.has_short_name,
+            routine: row.routine,
             ..Default::default()
         }
     }
@@ -265,6 +285,7 @@ impl TenantLayer {
             policy,
             website,
             echoes,
+            expiry_origins: _,
         } = settings;
         // Empty rules allow nothing, and below level 4 no limit counts them.
         cors.retain(|rule| rule.encoded_len() > 0);
@@ -309,6 +330,18 @@ impl TenantLayer {
     pub(crate) fn longest_ms(&self, of_bucket: u64) -> u64 {
         if of_bucket == 0 { self.safeguards().longest_retention_ms } else { of_bucket }
     }
+}
+
+/// A routine silences the alarm, so no credential of a program may declare one: it may be stolen.
+fn check_may_declare_routine(tx: &Tx<'_>) -> Result<()> {
+    let by_operator = tx.caller.as_ref().is_some_and(wire::Holder::is_operator) && tx.access_key.is_empty();
+    if by_operator || !tx.person.is_empty() {
+        return Ok(());
+    }
+    Err(refuse(
+        ErrorCode::Forbidden,
+        "only an operator or an administrator in the portal declares a routine: ask one",
+    ))
 }
 
 /// The profiles with which a bucket or a vault takes new bytes.

@@ -39,6 +39,7 @@ impl TenantLayer {
         let lost = Some(sum(&std::mem::take(&mut ledger.losses), self.cluster_time()));
         let ledger = wire::Ledger {
             tenant: tenant.to_owned(),
+            counted: Vec::new(),
             complete_from_ms: self.complete_from_ms(tenant),
             ..ledger
         };
@@ -160,4 +161,32 @@ pub(crate) fn sum(hours: &[wire::LossHour], now: Timestamp) -> wire::Quantity {
         sum.add(wire::Quantity { versions: hour.versions, bytes: hour.bytes });
     }
     sum
+}
+
+/// Adds losses to the present hour. `stored` is the size of the whole before these losses.
+pub(crate) fn add(
+    hours: &mut Vec<wire::LossHour>,
+    now: Timestamp,
+    lost: wire::Quantity,
+    stored: wire::Quantity,
+) {
+    let hour = now.as_millis() / HOUR_MS;
+    hours.retain(|hour| counts(hour, now));
+    if hours.last().is_none_or(|last| last.hour != hour) {
+        hours.push(wire::LossHour { hour, ..Default::default() });
+    }
+    if let Some(last) = hours.last_mut() {
+        last.versions = last.versions.saturating_add(lost.versions);
+        last.bytes = last.bytes.saturating_add(lost.bytes);
+        last.stored_versions = last.stored_versions.max(stored.versions);
+        last.stored_bytes = last.stored_bytes.max(stored.bytes);
+    }
+}
+
+/// The largest size that the whole had in these hours.
+pub(crate) fn largest(hours: &[wire::LossHour]) -> wire::Quantity {
+    wire::Quantity {
+        versions: hours.iter().map(|hour| hour.stored_versions).max().unwrap_or_default(),
+        bytes: hours.iter().map(|hour| hour.stored_bytes).max().unwrap_or_default(),
+    }
 }

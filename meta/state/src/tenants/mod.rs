@@ -5,11 +5,13 @@
 //! | [`buckets`], [`rules`], [`public`] | buckets and their settings |
 //! | [`quota`], [`bounds`], [`charges`] | the usage of each tenant, and its limits |
 //! | [`access_keys`] | the credentials of S3 clients |
+//! | [`authors`] | the keys, certificates and members that have changed a tenant |
 //! | [`keys`] | the wrapped keys with which objects are encrypted |
 //! | [`ledger`] | deleted bytes, the freeze and the alarm of each tenant, as the [guards](crate::guards) have set them |
 //! | [`list`] | listings for clients |
 
 pub mod access_keys;
+pub(crate) mod authors;
 pub(crate) mod bounds;
 pub mod buckets;
 pub mod charges;

@@ -45,7 +45,7 @@ impl VersionLayer {
             return self.discard(tx, row);
         }
         if !row.is_marker {
-            tx.tally.lost.add(wire::Quantity::version(row.size));
+            tx.tally.lose(bucket, row, tx.author);
         }
         let key = self.deleted_key(bucket, key, row.version)?;
         if self.safeguards().grace_ms == 0 {
@@ -57,8 +57,8 @@ impl VersionLayer {
                 return self.discard(tx, row);
             }
         }
-        let row =
-            wire::ObjectRow { deleted_ms, left_ms: self.bucket_left_ms(bucket).unwrap_or(0), ..row.clone() };
+        let left_ms = self.bucket_left_ms(bucket).unwrap_or(0);
+        let row = wire::ObjectRow { deleted_ms, left_ms, deleted_by: tx.author, ..row.clone() };
         if self.has_ledgers() {
             self.enqueue_deleted(tx, &key, &row);
         } else {

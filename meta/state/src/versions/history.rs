@@ -3,8 +3,10 @@
 //! The value at a time is in the first row after that time. Without such a row, it is the present value. Rows are in the purge
 //! queue of their tenant, so they last as long as deleted versions.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use env::{KeyRange, StorageError};
+use env::{KeyRange, KvRead, Order, StorageError};
 use proto::prost::Message;
 use proto::{BucketId, wire};
 
@@ -12,7 +14,7 @@ use crate::db::error::{Result, corrupt};
 use crate::db::parse::shortened;
 use crate::db::tables as t;
 use crate::db::tx::{Notice, Tx, decode};
-use crate::versions::VersionLayer;
+use crate::versions::{VersionLayer, weakening};
 
 /// The audit log has the whole text of an event.
 const DETAIL_BYTES_MAX: usize = 512;
@@ -32,9 +34,59 @@ impl BucketState {
     }
 }
 
+/// The parts of a version that commands can change.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Properties {
+    pub(crate) tags: BTreeMap<String, String>,
+    pub(crate) lock: Option<wire::Lock>,
+    pub(crate) is_public: bool,
+}
+
+impl Properties {
+    pub(crate) fn of(row: &wire::ObjectRow) -> Self {
+        let Some(facts) = &row.s3 else { return Self::default() };
+        Self { tags: facts.tags.clone(), lock: facts.lock, is_public: facts.is_public }
+    }
+}
+
+/// A change of a version's properties, or its return from the deleted versions.
+pub(crate) struct Alteration {
+    pub(crate) time_ms: u64,
+    pub(crate) author: u64,
+    pub(crate) before: Properties,
+    pub(crate) after: Properties,
+    /// For a return: the time and the author of the deletion.
+    pub(crate) deletion: Option<(u64, u64)>,
+}
+
+/// The newest changes of a version after a time, the newest first. `subject` is its name in the history.
+pub(crate) fn alterations(
+    kv: &dyn KvRead,
+    subject: &[u8],
+    row: &wire::ObjectRow,
+    since_ms: u64,
+    limit: usize,
+) -> Result<Vec<Alteration>, StorageError> {
+    let range = KeyRange::prefix(subject).after(&t::history_key(subject, since_ms, u64::MAX));
+    let mut alterations = Vec::new();
+    let mut after = Properties::of(row);
+    for (key, value) in kv.scan(t::HISTORY, &range, Order::Descending, limit)? {
+        let earlier: wire::HistoryRow = decode(t::HISTORY, value)?;
+        let before = Properties { tags: earlier.tags, lock: earlier.lock, is_public: earlier.is_public };
+        alterations.push(Alteration {
+            time_ms: t::history_time(&key)?,
+            author: earlier.author,
+            after: std::mem::replace(&mut after, before.clone()),
+            before,
+            deletion: (earlier.deleted_ms != 0).then_some((earlier.deleted_ms, earlier.deleted_by)),
+        });
+    }
+    Ok(alterations)
+}
+
 pub(crate) fn event(tx: &Tx<'_>, actor: wire::Actor, act: &str, detail: &str) -> wire::Event {
     let (act, detail) = (act.to_owned(), shortened(detail, DETAIL_BYTES_MAX));
-    wire::Event { time_ms: tx.now.as_millis(), actor: Some(actor), act, detail }
+    wire::Event { time_ms: tx.now.as_millis(), actor: Some(actor), act, detail, weakens: false }
 }
 
 impl VersionLayer {
@@ -66,7 +118,9 @@ impl VersionLayer {
     pub(crate) fn bucket_state(&self, tx: &Tx<'_>, tenant: &str, bucket: &str) -> Result<BucketState> {
         let Ok(row) = self.bucket(tenant, bucket) else { return Ok(BucketState::default()) };
         let lock = row.lock.map(|lock| wire::BucketLock { retained_until_ms: 0, holds: 0, ..lock });
-        let wire::BucketRow { profile, versioning, quota, is_quota_of_tenant, allows_public, .. } = *row;
+        let wire::BucketRow {
+            profile, versioning, quota, is_quota_of_tenant, allows_public, routine, ..
+        } = *row;
         let name = row.name.clone();
         Ok(BucketState {
             row: Some(wire::BucketRow {
@@ -76,6 +130,7 @@ impl VersionLayer {
                 quota,
                 is_quota_of_tenant,
                 allows_public,
+                routine,
                 lock,
                 ..Default::default()
             }),
@@ -83,7 +138,7 @@ impl VersionLayer {
         })
     }
 
-    /// Stores the earlier state of a bucket, if the bucket differs from it now. Returns whether it does.
+    /// Stores the earlier state of a bucket, if the bucket differs from it now. Returns the stored event if it does.
     pub(crate) fn remember_bucket_state(
         &mut self,
         tx: &mut Tx<'_>,
@@ -91,14 +146,18 @@ impl VersionLayer {
         bucket: &str,
         before: BucketState,
         event: &wire::Event,
-    ) -> Result<bool> {
-        if self.bucket_state(tx, tenant, bucket)? == before {
-            return Ok(false);
+    ) -> Result<Option<wire::Event>> {
+        let after = self.bucket_state(tx, tenant, bucket)?;
+        if after == before {
+            return Ok(None);
         }
+        let weakens = self.has_authors() && weakening::of_bucket(self, &before, &after);
+        let event = wire::Event { weakens, ..event.clone() };
         let BucketState { row, settings } = before;
         let row =
             wire::HistoryRow { event: Some(event.clone()), bucket: row, settings, ..Default::default() };
-        self.remember(tx, tenant, &t::bucket_history(tenant, bucket), &row).map(|()| true)
+        self.remember(tx, tenant, &t::bucket_history(tenant, bucket), &row)?;
+        Ok(Some(event))
     }
 
     /// Stores a change that concerns no bucket.
@@ -128,6 +187,9 @@ impl VersionLayer {
         tx.tally.tags += u64::from(old.tags != new.tags);
         tx.tally.acls += u64::from(old.is_public != new.is_public);
         tx.tally.locks += u64::from(old.lock != new.lock);
+        tx.tally.bucket = Some(bucket);
+        tx.tally.has_weakened |=
+            weakening::of_version(&Properties::of(before), &Properties::of(after), tx.now.as_millis());
         self.remember_version(tx, bucket, key, before)
     }
 
@@ -152,6 +214,8 @@ impl VersionLayer {
                 lock,
                 is_public,
                 deleted_ms: super::past::departure_ms(before),
+                author: tx.author,
+                deleted_by: before.deleted_by,
                 ..Default::default()
             },
         )

@@ -8,6 +8,8 @@
 //! | [`lock`] | a locked version does not leave |
 //! | [`deleted`] | a version that has left keeps its bytes during its grace |
 //! | [`history`], [`past`] | earlier tags, locks and settings, and the versions that a key had at a time |
+//! | [`walk`] | all versions of a tenant in one order, for restores and reports |
+//! | [`weakening`] | the changes that prepare an attack |
 //! | [`contents`] | the lists of extents, which copies share |
 
 pub(crate) mod commit;
@@ -22,6 +24,8 @@ pub(crate) mod past;
 pub mod rechecks;
 pub(crate) mod s3_metadata;
 pub mod uploads;
+pub(crate) mod walk;
+pub(crate) mod weakening;
 
 use bytes::Bytes;
 use env::{KvRead, StorageError};

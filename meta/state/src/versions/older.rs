@@ -14,6 +14,7 @@ use wire::outcome::Outcome;
 use crate::db::error::Result;
 use crate::db::pages::Cursor;
 use crate::db::tables as t;
+use crate::db::tally::Way;
 use crate::db::tx::{Tx, decode, row};
 use crate::globals::bounds::work_of;
 use crate::tenants::quota::Usage;
@@ -35,11 +36,11 @@ impl VersionLayer {
         let is_salvage = self.level() >= proto::Level::HISTORIES
             && new.user_metadata.contains_key(wire::Object::SALVAGE_MARK)
             && tx.caller.as_ref().is_some_and(wire::Holder::is_operator);
-        let lost = tx.tally.lost;
+        let known = tx.tally.losses.len();
         let reply = self.place_as_it_is(tx, bucket, key, found, new)?;
         // The version that a salvage replaces was replaced once before, so it is no new loss.
         if is_salvage {
-            tx.tally.lost = lost;
+            tx.tally.losses.truncate(known);
         }
         Ok(reply)
     }
@@ -55,7 +56,12 @@ impl VersionLayer {
     ) -> Result<wire::CommitObjectReply> {
         let versioning = self.versioning(bucket);
         new.named = versioning == Versioning::Enabled;
+        new.author = tx.author;
+        tx.tally.bucket = Some(bucket);
+        tx.tally.new_keys += u64::from(found.row.is_none());
+        let known = tx.tally.losses.len();
         self.make_room(tx, bucket, key, found.row)?;
+        tx.tally.set_way(known, Way::Replaced);
         self.adopt_key(tx, bucket, &new)?;
         tx.tally.put.add(wire::Quantity::version(new.size));
         self.count_object(tx, bucket, None, Some(new.size))?;
@@ -146,6 +152,7 @@ impl VersionLayer {
                     modified_ms: tx.now.as_millis(),
                     named: versioning == Versioning::Enabled,
                     is_marker: true,
+                    author: tx.author,
                     ..Default::default()
                 };
                 self.add_older(tx, bucket, key, &marker)?;
@@ -226,7 +233,7 @@ impl VersionLayer {
         if let Some(latest) = latest {
             self.count_object(tx, bucket, Some(latest.size), None)?;
             if is_kept(versioning, &latest) {
-                tx.tally.lost.add(wire::Quantity::version(latest.size));
+                tx.tally.lose(bucket, &latest, tx.author);
                 let older = wire::ObjectRow { replaced_ms: tx.now.as_millis(), ..latest };
                 self.add_older(tx, bucket, key, &older)?;
             } else {
@@ -279,7 +286,10 @@ impl VersionLayer {
         released: &Released<'_>,
     ) -> Result<usize> {
         self.forget_older(tx, bucket, key, released.row())?;
-        self.retire(tx, bucket, key, released)
+        let known = tx.tally.losses.len();
+        let retired = self.retire(tx, bucket, key, released)?;
+        tx.tally.set_way(known, Way::DeletedOlder);
+        Ok(retired)
     }
 
     pub(crate) fn forget_older(

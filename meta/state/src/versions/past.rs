@@ -17,7 +17,8 @@ pub(crate) enum Past {
     Changed(Box<HistoryRow>),
 }
 
-fn arrival_ms(row: &ObjectRow) -> u64 {
+/// The time at which a version has entered its bucket.
+pub(crate) fn arrival_ms(row: &ObjectRow) -> u64 {
     if row.arrived_ms == 0 { row.modified_ms } else { row.arrived_ms }
 }
 
@@ -60,6 +61,8 @@ pub(crate) fn copy_of(row: &wire::ObjectRow) -> wire::ObjectRow {
         deleted_ms: 0,
         arrived_ms: 0,
         left_ms: 0,
+        author: 0,
+        deleted_by: 0,
         s3,
         ..row.clone()
     }

@@ -120,6 +120,7 @@ impl VersionLayer {
             quota_objects: self.has_bounds().into(),
             extents: 0,
             is_aborted: false,
+            author: tx.author,
             payer: tx.payer,
         };
         tx.put(t::UPLOADS, t::command_key(id), &row);

@@ -64,6 +64,7 @@ fn at_vault(draw: &Draw<'_>, replica: &Replica) -> Action {
             as_of_ms: draw.past_ms()
         }),
         2 => draw.signed(Change::AcceptChanges(wire::AcceptChanges {
+            pruned_after_ms: Default::default(),
             tenant,
             alarm_percent: draw.maybe(50, || 0),
             drops_history: draw.chance(5),

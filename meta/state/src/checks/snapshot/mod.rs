@@ -467,6 +467,7 @@ pub(crate) fn constant(kv: &dyn KvRead, row: &ObjectRow) -> Result<ObjectRow> {
         replaced_ms: 0,
         deleted_ms: 0,
         left_ms: 0,
+        deleted_by: 0,
         stay: None,
         ..row.clone()
     })

@@ -7,7 +7,7 @@ use env::KeyRange;
 use proto::{BucketId, Level, wire};
 use wire::Versioning;
 
-use super::{Step, raise};
+use super::{Step, raise, settings};
 use crate::db::error::{Result, invalid};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
@@ -20,22 +20,24 @@ use crate::versions::lock::is_weaker_default;
 const UPLOADS_READ: usize = 1_024;
 const UPLOADS_ABORTED: usize = 16;
 
-/// The bucket at the time of the restore.
+/// The bucket at the time of the restore, or as it would be without the changes of the restore's authors.
 pub(super) fn bucket_then(state: &GuardLayer, tx: &Tx<'_>, step: &Step<'_>) -> Result<BucketState> {
     let (tenant, name) = (&step.restore.tenant, &step.progress.bucket);
-    match state.first_after(tx, &t::bucket_history(tenant, name), step.restore.as_of_ms)? {
-        Some(mut row) => {
-            if let Some(bucket) = &mut row.bucket {
-                bucket.profile = restored_profile(state, tenant, bucket)?;
-                // A restore withdraws public access, but never allows it. No policy may wait for a later permission.
-                bucket.allows_public &= state.bucket(tenant, name).is_ok_and(|now| now.allows_public);
-                row.settings.iter_mut().filter(|_| !bucket.allows_public).for_each(|it| it.policy = None);
-                row.settings.take_if(|it| *it == wire::BucketSettings::default());
-            }
-            Ok(BucketState { row: row.bucket, settings: row.settings })
-        }
-        None => state.bucket_state(tx, tenant, name),
+    let earlier = if step.restore.is_by_author() {
+        settings::without_authors(state, tx, step)?
+    } else {
+        let row = state.first_after(tx, &t::bucket_history(tenant, name), step.restore.as_of_ms)?;
+        row.map(|row| BucketState { row: row.bucket, settings: row.settings })
+    };
+    let Some(mut then) = earlier else { return state.bucket_state(tx, tenant, name) };
+    if let Some(bucket) = &mut then.row {
+        bucket.profile = restored_profile(state, tenant, bucket)?;
+        // A restore withdraws public access, but never allows it. No policy may wait for a later permission.
+        bucket.allows_public &= state.bucket(tenant, name).is_ok_and(|now| now.allows_public);
+        then.settings.iter_mut().filter(|_| !bucket.allows_public).for_each(|it| it.policy = None);
+        then.settings.take_if(|it| *it == wire::BucketSettings::default());
     }
+    Ok(then)
 }
 
 /// A restore keeps a profile that operators have set. A bucket whose profile was removed gets the newest one.
@@ -150,11 +152,13 @@ fn abort_newer_uploads(
             if aborted >= UPLOADS_ABORTED || state.is_spent(tx) {
                 return Ok(true);
             }
-            let row = tx.row(t::UPLOADS, &t::command_key(id))?.unwrap_or_default();
-            if !state.drop_upload(tx, id, &row)? {
-                return Ok(true);
+            let row: wire::UploadRow = tx.row(t::UPLOADS, &t::command_key(id))?.unwrap_or_default();
+            if !step.restore.is_by_author() || step.authors.include(row.author) {
+                if !state.drop_upload(tx, id, &row)? {
+                    return Ok(true);
+                }
+                aborted += 1;
             }
-            aborted += 1;
         }
         if state.has_bounds() {
             step.progress.uploads_to = key.clone();
@@ -216,6 +220,7 @@ fn put_bucket_state(
             (row.versioning, row.quota) = (wanted_row.versioning, wanted_row.quota);
             row.is_quota_of_tenant = wanted_row.is_quota_of_tenant;
             row.allows_public = wanted_row.allows_public;
+            row.routine = wanted_row.routine;
         })?;
         state.put_settings(tx, BucketId(id), &wanted.settings.unwrap_or_default())?;
     } else {
@@ -260,6 +265,7 @@ fn restored(then: &BucketState, now: &BucketState, unlocks: bool) -> (BucketStat
         quota: limited.quota,
         is_quota_of_tenant: limited.is_quota_of_tenant,
         allows_public: earlier.allows_public,
+        routine: earlier.routine,
         lock,
         ..present.clone()
     };

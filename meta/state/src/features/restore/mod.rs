@@ -4,22 +4,30 @@
 //! in its row, so any leader continues it. A step puts back the settings of its bucket ([`buckets`]) before it touches a version
 //! ([`versions`]), so no later setting applies to restored data.
 //!
+//! A restore *by author* takes the same way, but undoes only the changes of its [`authors`]: those of [`settings`], and key by key those
+//! of versions ([`undo`]). The plan of either kind also names the files that somebody has to look at ([`review`]).
+//!
 //! A restore destroys nothing: the versions and settings that it replaces have a grace period, so it can be repeated with another
 //! time. A plan runs the same steps on a copy of the state.
 
+mod authors;
 mod buckets;
+mod review;
+mod settings;
+mod undo;
 mod versions;
 
 use bytes::Bytes;
-use env::{KeyRange, KvRead};
+use env::{KvRead, StorageError};
+use proto::limits::SUSPECTS_MAX;
 use proto::prost::Message;
 use proto::{BucketName, ErrorCode, ObjectKey, TaskId, Timestamp, wire};
 use wire::outcome::Outcome;
 
 use crate::db::error::{Error, Result, invalid, refuse};
 use crate::db::pending::Pending;
-use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::features::restore::authors::Authors;
 use crate::features::restore::buckets::{
     bucket_then, close_bucket, has_earlier_history, open_bucket, remember_restored,
 };
@@ -29,6 +37,7 @@ use crate::guards::watch::caller;
 use crate::map::tasks::{Ending, Job, Progress, Restore, Task};
 use crate::tenants::bounds::Sharing;
 use crate::versions::history;
+use crate::versions::walk::{Found, Walk, bucket_behind, next_bucket};
 
 /// The versions that one step handles. Other commands wait meanwhile.
 const VERSIONS_PER_STEP: usize = 1_024;
@@ -36,16 +45,23 @@ const VERSIONS_PER_STEP: usize = 1_024;
 const VERSIONS_PER_BUCKET: usize = 128;
 /// A page of a plan ends with the bucket at which its settings reach this size. That bucket may add 2.5 MiB.
 const PLAN_PAGE_BYTES: usize = 1 << 20;
+/// No real author has a longer name.
+const AUTHOR_BYTES_MAX: usize = 1 << 10;
 
 /// One step of a restore.
 struct Step<'a> {
     restore: &'a wire::Restore,
+    /// None, unless the restore is by author.
+    authors: Authors,
     /// The time at which the task began.
     began_ms: u64,
     progress: wire::RestoreProgress,
     counts: wire::RestoreCounts,
     /// The buckets that this step has entered, and found changed.
     changes: Vec<wire::BucketChange>,
+    /// The evidence of a plan, and the files of this page that are in doubt.
+    review: Option<wire::PlanReview>,
+    files: Vec<wire::DoubtfulFile>,
     /// The step runs on a copy of the state.
     is_plan: bool,
     /// The step makes copies for a member of the portal, and fails at the quota.
@@ -99,11 +115,12 @@ pub(crate) fn begin_restore(
         state.remember_event(tx, &restore.tenant, event)?;
     }
     let versions = Progress::of(begin.versions_total, begin.bytes_total);
-    let task = Task::new(
-        id,
-        tx.now,
-        Job::Restore(Box::new(Restore { order: restore, position: None, member, versions })),
-    );
+    let author = state.has_authors().then(|| caller(tx));
+    if let Some(author) = &author {
+        state.note_author(tx, &restore.tenant, author)?;
+    }
+    let job = Job::Restore(Box::new(Restore { order: restore, position: None, member, versions }));
+    let task = Task { author, ..Task::new(id, tx.now, job) };
     let row = task.to_row();
     state.put_task(tx, task);
     Ok(Outcome::Task(row))
@@ -115,8 +132,9 @@ fn check_new_restore(state: &GuardLayer, tx: &Tx<'_>, restore: &wire::Restore) -
     for name in [bucket, into].into_iter().filter(|name| !name.is_empty()) {
         name.parse::<BucketName>()?;
     }
+    state.check_level_of(&wire::change_request::Change::Restore(restore.clone()))?;
+    check_authors(restore)?;
     if restore.is_key || !restore.prefix.is_empty() {
-        state.check_level_of(&wire::change_request::Change::Restore(restore.clone()))?;
         ObjectKey::parse(restore.prefix.clone())?;
         if bucket.is_empty() {
             return Err(invalid("a restore of a prefix or a key needs one bucket"));
@@ -145,10 +163,37 @@ fn check_new_restore(state: &GuardLayer, tx: &Tx<'_>, restore: &wire::Restore) -
             format!("bucket {into} exists already: name a new bucket"),
         ));
     }
-    if !bucket.is_empty() && next_bucket(state, tx, tenant, bucket.as_bytes())?.as_ref() != Some(bucket) {
+    if !bucket.is_empty()
+        && next_bucket(state, &tx.view(), tenant, bucket.as_bytes())?.as_ref() != Some(bucket)
+    {
         let sentence =
             format!("tenant {tenant} has no bucket {bucket}, and no deleted versions of such a bucket");
         return Err(refuse(ErrorCode::NoSuchBucket, sentence));
+    }
+    Ok(())
+}
+
+fn check_authors(restore: &wire::Restore) -> Result<()> {
+    if !restore.is_by_author() {
+        if restore.prepared_ms != 0 || restore.undoes_edits {
+            return Err(invalid(
+                "only a restore by author undoes a preparation, or has edits on top: name an author",
+            ));
+        }
+        return Ok(());
+    }
+    if restore.authors.len() > SUSPECTS_MAX
+        || restore.authors.iter().any(|it| it.encoded_len() > AUTHOR_BYTES_MAX)
+    {
+        return Err(invalid(format!(
+            "a restore names at most {SUSPECTS_MAX} authors, as the tenant's history has them"
+        )));
+    }
+    if !restore.into.is_empty() {
+        return Err(invalid("a restore by author works in place: leave out the new bucket, or the authors"));
+    }
+    if restore.prepared_ms > restore.as_of_ms {
+        return Err(invalid("the preparation has to begin before the time of the restore"));
     }
     Ok(())
 }
@@ -182,6 +227,9 @@ pub(crate) fn continue_restore(
         return Ok(Outcome::Done(true));
     };
     let Job::Restore(restore) = &mut task.job else { return Ok(Outcome::Done(true)) };
+    if let Some(author) = &task.author {
+        state.act_as(tx, author);
+    }
     let Restore { order, position, member, versions } = &mut **restore;
     let mut step = Step::new(order, task.created_ms, position.take());
     step.keeps_quota = member.is_some() && !order.into.is_empty();
@@ -234,10 +282,14 @@ fn take_step(
         }
         let then = bucket_then(state, tx, step)?;
         open_bucket(state, tx, step, &then, is_new)?;
-        // The versions of a deleted bucket are deleted one by one, after the bucket.
-        let was_deleted = then.row.is_none() && has_earlier_history(tx, step)?;
         let opened = state.bucket_state(tx, &step.restore.tenant, step.target())?;
-        let read = restore_versions(state, tx, step, budget, was_deleted)?;
+        let read = if step.restore.is_by_author() {
+            undo::undo_versions(state, tx, step, budget)?
+        } else {
+            // The versions of a deleted bucket are deleted one by one, after the bucket.
+            let was_deleted = then.row.is_none() && has_earlier_history(tx, step)?;
+            restore_versions(state, tx, step, budget, was_deleted)?
+        };
         // Versions that return may switch on versioning or object lock.
         if state.level() >= proto::Level::SOUND_RESTORES {
             remember_restored(state, tx, step, opened)?;
@@ -253,38 +305,54 @@ fn take_step(
 fn bucket_after(state: &GuardLayer, tx: &Tx<'_>, step: &Step<'_>) -> Result<Option<String>> {
     let (wire::Restore { tenant, bucket, .. }, done) = (step.restore, &step.progress.bucket);
     if bucket.is_empty() {
-        // In keys, a name ends with the byte 0.
-        next_bucket(state, tx, tenant, &[done.as_bytes(), &[1]].concat())
+        Ok(bucket_behind(state, &tx.view(), tenant, done)?)
     } else {
         Ok(done.is_empty().then(|| bucket.clone()))
     }
-}
-
-/// The first name from `from` on, among the buckets that exist, have a history, or have left deleted versions.
-fn next_bucket(state: &GuardLayer, tx: &Tx<'_>, tenant: &str, from: &[u8]) -> Result<Option<String>> {
-    let mut names =
-        Vec::from_iter(state.bucket_names(tenant).find(|name| name.as_bytes() >= from).map(str::to_owned));
-    for (table, base) in [(t::HISTORY, t::bucket_histories(tenant)), (t::DELETED, t::tenant_key(tenant, &[]))]
-    {
-        let first = tx.scan(table, &KeyRange::prefix(&base).from(&[&base, from].concat()), 1)?.pop();
-        names.extend(first.map(|(key, _)| t::name_at(&key, base.len())));
-    }
-    Ok(names.into_iter().min())
 }
 
 impl<'a> Step<'a> {
     fn new(restore: &'a wire::Restore, began_ms: u64, progress: Option<wire::RestoreProgress>) -> Self {
         let mut progress = progress.unwrap_or_default();
         let counts = progress.counts.take().unwrap_or_default();
-        Self { restore, began_ms, progress, counts, changes: Vec::new(), is_plan: false, keeps_quota: false }
+        Self {
+            restore,
+            authors: Authors::of(restore),
+            began_ms,
+            review: progress.review.take(),
+            progress,
+            counts,
+            changes: Vec::new(),
+            files: Vec::new(),
+            is_plan: false,
+            keeps_quota: false,
+        }
     }
 
     fn into_progress(self) -> wire::RestoreProgress {
-        wire::RestoreProgress { counts: Some(self.counts), ..self.progress }
+        wire::RestoreProgress { counts: Some(self.counts), review: self.review, ..self.progress }
     }
 
     fn has_full_page(&self) -> bool {
-        self.is_plan && self.changes.iter().map(Message::encoded_len).sum::<usize>() >= PLAN_PAGE_BYTES
+        let settings_bytes: usize = self.changes.iter().map(Message::encoded_len).sum();
+        let files_bytes: usize = self.files.iter().map(Message::encoded_len).sum();
+        self.is_plan && settings_bytes + files_bytes >= PLAN_PAGE_BYTES
+    }
+
+    /// The versions of the present bucket that the restore is about.
+    fn walk(&self) -> Walk<'_> {
+        let wire::Restore { tenant, prefix, is_key, .. } = self.restore;
+        Walk { tenant, bucket: &self.progress.bucket, prefix, is_key: *is_key }
+    }
+
+    /// The next versions behind the position, and whether more may follow.
+    fn read_on(
+        &self,
+        state: &GuardLayer,
+        tx: &Tx<'_>,
+        limit: usize,
+    ) -> Result<(Vec<Found>, bool), StorageError> {
+        self.walk().read(state, &tx.view(), (&self.progress.key, self.progress.version), limit)
     }
 
     /// The bucket that the restore changes.
@@ -320,11 +388,16 @@ pub fn plan_restore(
     let mut tx = Tx::new(kv, &mut pending, u64::MAX >> 1, now);
     check_new_restore(&copy, &tx, &restore)?;
     let mut step = Step { is_plan: true, ..Step::new(&restore, now.as_millis(), plan.progress) };
+    if step.progress.bucket.is_empty() {
+        step.review = Some(review::begin(state, &tx, &restore)?);
+    }
     let is_done = crate::db::error::catch_panic(|| take_step(&mut copy, &mut tx, &mut step, 0))?;
     Ok(wire::PlanRestoreReply {
         is_done,
         prefix: restore.prefix.clone(),
+        authors: restore.authors.clone(),
         buckets: std::mem::take(&mut step.changes),
+        files: std::mem::take(&mut step.files),
         progress: Some(step.into_progress()),
         complete_from_ms: state.complete_from_ms(&restore.tenant),
     })

@@ -7,39 +7,30 @@
 //! A deleted version returns in place, with its id and its time. Only if a newer version stays above the top, the top is copied
 //! into a new current version. No bytes move in either case.
 
-use bytes::Bytes;
-use env::{KeyRange, KvRead, Order, StorageError, Table};
+use env::StorageError;
 use proto::limits::NULL_VERSION;
 use proto::{BucketId, GroupId, wire};
 use wire::{Hold, LockMode};
 
-use super::{Step, raise};
+use super::{Step, raise, review};
 use crate::db::error::Result;
-use crate::db::pages::Cursor;
 use crate::db::tables as t;
-use crate::db::tx::{Tx, decode};
+use crate::db::tx::Tx;
 use crate::features::restore::buckets::bucket_for;
-use crate::globals::bounds::{EXTENTS_PER_COMMAND, work_of};
+use crate::globals::bounds::work_of;
 use crate::guards::GuardLayer;
 use crate::map::extents::extent_id;
 use crate::tenants::quota::Usage;
 use crate::versions::ObjectEntry;
 use crate::versions::contents::share;
-use crate::versions::older::{Versions, find_version, newest_older, rewrite_version, with_access};
+use crate::versions::older::{find_version, newest_older, rewrite_version, with_access};
 use crate::versions::past::{Past, copy_of};
+use crate::versions::walk::Found;
 
 /// Newer keys that are named.
 const EXAMPLES_MAX: usize = 5;
 /// Newer delete markers that are removed from above the top. With more of them, the top is copied.
 const MARKERS_MAX: usize = 4;
-
-/// A version as the step has found it at its beginning.
-struct Found {
-    key: Bytes,
-    row: wire::ObjectRow,
-    /// `objects`, `versions` or `deleted`.
-    table: Table,
-}
 
 /// The id under which clients know a version.
 fn id_of(row: &wire::ObjectRow) -> u64 {
@@ -55,11 +46,12 @@ pub(super) fn restore_versions(
     limit: usize,
     was_deleted: bool,
 ) -> Result<usize> {
-    let (found, is_full) = read_versions(state, &tx.view(), step, limit)?;
+    let (found, is_full) = step.read_on(state, tx, limit)?;
     let count = if is_full { limit } else { found.len() };
-    let has_history = has_history(tx, step, &found)?;
+    let has_history = step.walk().has_history(&tx.view(), &found)?;
     for found in found {
         tx.work += work_of(&found.row);
+        review::look_at(state, tx, step, &found)?;
         let position = &mut step.progress;
         if position.key != found.key {
             position.key = found.key.clone();
@@ -98,57 +90,6 @@ fn version_then(
     })
 }
 
-/// Merges the versions in the bucket with its deleted ones. Also returns whether more may follow.
-fn read_versions(
-    state: &GuardLayer,
-    kv: &dyn KvRead,
-    step: &Step<'_>,
-    mut limit: usize,
-) -> Result<(Vec<Found>, bool), StorageError> {
-    let (tenant, wire::RestoreProgress { bucket, key, version, .. }) = (&step.restore.tenant, &step.progress);
-    let mut found = Vec::new();
-    let is_enough = |work: usize| state.has_bounds() && work >= EXTENTS_PER_COMMAND / 2;
-    if let Ok(row) = state.bucket(tenant, bucket) {
-        let mut versions = Versions::new(kv, BucketId(row.id), &step.restore.prefix, limit);
-        if !key.is_empty() {
-            versions.go_behind(key, *version);
-            // An older version of the key may have become its current one.
-            let latest =
-                find_version(kv, BucketId(row.id), key, 0)?.filter(|latest| latest.version < *version);
-            found.extend(latest.map(|row| Found { key: key.clone(), row, table: t::OBJECTS }));
-        }
-        let mut work = 0;
-        while let Some((key, is_latest)) = versions.peek()?.filter(|_| found.len() < limit) {
-            let table = if is_latest { t::OBJECTS } else { t::VERSIONS };
-            found.extend(versions.next(is_latest)?.map(|row| Found { key, row, table }));
-            work += found.last().map_or(0, |last| work_of(&last.row));
-            if is_enough(work) {
-                limit = found.len();
-            }
-        }
-    }
-    let base = t::deleted_of(tenant, bucket);
-    let range = KeyRange::prefix(&[&base[..], &step.restore.prefix].concat())
-        .after(&t::deleted_key(tenant, bucket, key, *version));
-    let mut deleted = Cursor { kv, table: t::DELETED, range, rows: Vec::new().into_iter() };
-    let mut work = 0;
-    for count in 1..=limit {
-        let Some((key, value)) = deleted.next(limit)? else { break };
-        let key = t::deleted_object_of(&key, base.len())?;
-        found.push(Found { key, row: decode(t::DELETED, value)?, table: t::DELETED });
-        work += found.last().map_or(0, |last| work_of(&last.row));
-        if is_enough(work) {
-            limit = count;
-            break;
-        }
-    }
-    found.sort_by(|a, b| (&a.key, b.row.version).cmp(&(&b.key, a.row.version)));
-    found.truncate(limit);
-    found.retain(|found| step.restore.covers(&found.key));
-    let is_full = found.len() == limit;
-    Ok((found, is_full))
-}
-
 /// Keeps or deletes a version that did not exist at the time of the restore.
 fn handle_newer(state: &mut GuardLayer, tx: &mut Tx<'_>, step: &mut Step<'_>, found: &Found) -> Result<()> {
     let (bucket, key) = (bucket_for(state, tx, step, false)?, &found.key);
@@ -156,10 +97,7 @@ fn handle_newer(state: &mut GuardLayer, tx: &mut Tx<'_>, step: &mut Step<'_>, fo
     let Some(row) = live(tx, bucket, key, &found.row)? else { return Ok(()) };
     if found.table == t::OBJECTS && !step.progress.is_newer {
         step.progress.is_newer = true;
-        raise(&mut step.counts.newer_keys, true);
-        if step.counts.newer_examples.len() < EXAMPLES_MAX {
-            step.counts.newer_examples.push(step.path());
-        }
+        step.count_newer_key();
     }
     if step.restore.removes_newer {
         if remove_version(state, tx, step, bucket, &row)? {
@@ -176,7 +114,7 @@ fn handle_newer(state: &mut GuardLayer, tx: &mut Tx<'_>, step: &mut Step<'_>, fo
 }
 
 /// Deletes a version of the present key, unless its lock prevents that. Returns whether it is deleted.
-fn remove_version(
+pub(super) fn remove_version(
     state: &mut GuardLayer,
     tx: &mut Tx<'_>,
     step: &mut Step<'_>,
@@ -252,7 +190,7 @@ fn restore_version(
 }
 
 /// Moves a deleted version into its bucket. Returns false if a `null` version that stays takes its place.
-fn put_back(
+pub(super) fn put_back(
     state: &mut GuardLayer,
     tx: &mut Tx<'_>,
     step: &mut Step<'_>,
@@ -280,11 +218,11 @@ fn put_back(
     raise(&mut step.counts.locks, drops_lock);
     let row = if drops_lock { with(row, None, None) } else { row.clone() };
     state
-        .insert_version(tx, bucket, key, &wire::ObjectRow { deleted_ms: 0, left_ms: 0, ..row })
+        .insert_version(tx, bucket, key, &wire::ObjectRow { deleted_ms: 0, left_ms: 0, deleted_by: 0, ..row })
         .map(|()| true)
 }
 
-fn restore_properties(
+pub(super) fn restore_properties(
     state: &mut GuardLayer,
     tx: &mut Tx<'_>,
     step: &mut Step<'_>,
@@ -352,7 +290,7 @@ fn remove_newer_markers(
 }
 
 /// Makes a copy of the top the current version in the target of the restore. The copy has no lock.
-fn copy_to_top(
+pub(super) fn copy_to_top(
     state: &mut GuardLayer,
     tx: &mut Tx<'_>,
     step: &mut Step<'_>,
@@ -377,6 +315,8 @@ fn copy_to_top(
         share(tx, &mut row, &mut copy)?;
         tx.put(t::DELETED, t::deleted_key(tenant, name, key, row.version), &row);
     }
+    // The stored counts of a task have this field only from level 5 on.
+    raise(&mut step.counts.copies, step.restore.into.is_empty() && (step.is_plan || state.has_authors()));
     step.progress.has_named |= state.versioning(target) == wire::Versioning::Enabled;
     let present = ObjectEntry::read(tx, target, key)?;
     state.place_as_it_is(tx, target, key, present, copy).map(drop)
@@ -384,25 +324,23 @@ fn copy_to_top(
 
 impl Step<'_> {
     /// Notes a version that stays in the bucket.
-    fn keep(&mut self, row: &wire::ObjectRow) {
+    pub(super) fn keep(&mut self, row: &wire::ObjectRow) {
         self.progress.has_named |= row.named;
         self.progress.has_lock |= row.lock() != wire::Lock::default();
     }
 
-    fn count_object(&mut self, row: &wire::ObjectRow) {
+    /// Counts the present key as one that had no object at the time of the restore.
+    pub(super) fn count_newer_key(&mut self) {
+        raise(&mut self.counts.newer_keys, true);
+        if self.counts.newer_examples.len() < EXAMPLES_MAX {
+            self.counts.newer_examples.push(self.path());
+        }
+    }
+
+    pub(super) fn count_object(&mut self, row: &wire::ObjectRow) {
         raise(&mut self.counts.objects, true);
         raise(&mut self.counts.bytes, row.size);
     }
-}
-
-/// Whether a version of these keys has a history. Most have none, and one scan shows that.
-fn has_history(tx: &Tx<'_>, step: &Step<'_>, found: &[Found]) -> Result<bool, StorageError> {
-    let (Some(first), Some(last)) = (found.first(), found.last()) else { return Ok(false) };
-    let subject =
-        |key: &[u8], version| t::version_history(&step.restore.tenant, &step.progress.bucket, key, version);
-    let range = KeyRange { end: Some(subject(&last.key, 0).to_vec()), ..t::whole_table() }
-        .from(&subject(&first.key, u64::MAX));
-    Ok(!tx.view().scan(t::HISTORY, &range, Order::Ascending, 1)?.is_empty())
 }
 
 /// The row of an extent names the bucket of its object, and a bucket that was made anew has another id.
@@ -422,7 +360,7 @@ fn name_bucket(
 }
 
 /// The present row of a version, if the version is in the bucket.
-fn live(
+pub(super) fn live(
     tx: &Tx<'_>,
     bucket: BucketId,
     key: &[u8],
@@ -435,7 +373,7 @@ fn live(
 }
 
 /// The row with another lock, and with other tags if they are given.
-fn with(
+pub(super) fn with(
     row: &wire::ObjectRow,
     tags: Option<std::collections::BTreeMap<String, String>>,
     lock: Option<wire::Lock>,

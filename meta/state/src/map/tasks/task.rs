@@ -27,6 +27,8 @@ pub struct Task {
     pub ended_ms: u64,
     /// The limit for the whole cluster; 0 for the default.
     pub limit_bytes_per_s: u64,
+    /// From level 5 on, for a deletion or a restore: the operator or the member who has begun it.
+    pub author: Option<wire::Actor>,
     /// The work, with its progress.
     pub job: Job,
 }
@@ -207,6 +209,7 @@ impl Task {
             created_ms: now.as_millis(),
             ended_ms: 0,
             limit_bytes_per_s: 0,
+            author: None,
             job,
         }
     }
@@ -276,6 +279,7 @@ impl Task {
             bytes_done: progress.bytes_done,
             tenant: tenant.to_owned(),
             bucket: bucket.to_owned(),
+            author: self.author.clone(),
             ..Default::default()
         };
         let kind = match &self.job {
@@ -328,6 +332,7 @@ impl Task {
             created_ms: row.created_ms,
             ended_ms: row.ended_ms,
             limit_bytes_per_s: row.limit_bytes_per_s,
+            author: row.author.clone(),
             job,
         })
     }

@@ -1,0 +1,317 @@
+//! Undoes the changes that some authors have made to the versions of a bucket.
+//!
+//! Most keys are untouched, and the walk only passes them. A key that the authors have touched is read twice, from its newest version
+//! to its oldest. The first pass *decides* which version would be current without their changes. The second pass removes their versions,
+//! and puts back those that they removed. All that a pass has learnt is in [`KeyUndo`], so a step may end anywhere.
+//!
+//! If others have changed the file on top of the authors' change, nobody knows whether their work is sound: they may have saved an
+//! encrypted file again. Such a file is *edited*. It stays as it is unless the restore says otherwise, and the plan names it.
+
+use proto::limits::NULL_VERSION;
+use proto::wire::{Doubt, KeyUndo};
+use proto::{BucketId, wire};
+
+use super::authors::Share;
+use super::versions::{copy_to_top, live, put_back, remove_version, restore_properties, with};
+use super::{Step, raise, review};
+use crate::db::error::Result;
+use crate::db::tables as t;
+use crate::db::tx::Tx;
+use crate::features::restore::buckets::bucket_for;
+use crate::globals::bounds::work_of;
+use crate::guards::GuardLayer;
+use crate::versions::ObjectEntry;
+use crate::versions::older::{find_version, with_access};
+use crate::versions::past::{arrival_ms, copy_of, departure_ms};
+use crate::versions::walk::Found;
+
+/// The versions of a key that are read at once. A key with fewer is never divided between two steps.
+const CHUNK: usize = 16;
+
+/// Handles about `limit` versions behind the position of the step, and returns their number. Returns at least `limit` unless the
+/// bucket is done.
+pub(super) fn undo_versions(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+    limit: usize,
+) -> Result<usize> {
+    let mut read = 0;
+    if step.progress.undo.is_some() && !undo_key(state, tx, step, limit, &mut read)? {
+        return Ok(limit);
+    }
+    let (found, has_more) = step.read_on(state, tx, limit)?;
+    let has_history = step.walk().has_history(&tx.view(), &found)?;
+    for found in found {
+        // `undo_key` has read all versions of its key, and has left the position behind them.
+        if found.key == step.progress.key && found.row.version >= step.progress.version {
+            continue;
+        }
+        if read >= limit || state.is_spent(tx) || step.has_full_page() {
+            return Ok(limit);
+        }
+        if step.authors.share_in(state, tx, step.walk(), &found, has_history)?.change.is_none() {
+            pass(state, tx, step, &found)?;
+            if !found.is_deleted() {
+                step.keep(&found.row);
+            }
+            read += 1;
+            continue;
+        }
+        if step.progress.key != found.key {
+            review::begin_key(step);
+            step.progress.key = found.key.clone();
+            step.progress.version = u64::MAX;
+        }
+        step.progress.undo = Some(KeyUndo { below: u64::MAX, ..Default::default() });
+        if !undo_key(state, tx, step, limit, &mut read)? {
+            return Ok(limit);
+        }
+    }
+    Ok(if has_more { limit } else { read.min(limit - 1) })
+}
+
+/// Moves the position to a version, which the walk sees for the first time.
+fn pass(state: &GuardLayer, tx: &mut Tx<'_>, step: &mut Step<'_>, found: &Found) -> Result<()> {
+    tx.work += work_of(&found.row);
+    review::look_at(state, tx, step, found)?;
+    step.progress.key = found.key.clone();
+    step.progress.version = found.row.version;
+    raise(&mut step.counts.versions_read, true);
+    Ok(())
+}
+
+/// Goes on with the key of the position. Returns whether it is done.
+fn undo_key(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+    limit: usize,
+    read: &mut usize,
+) -> Result<bool> {
+    let mut undo = step.progress.undo.take().unwrap_or_default();
+    let chunk = CHUNK.min(limit);
+    loop {
+        let versions = step.walk().read_key(state, &tx.view(), (&step.progress.key, undo.below), chunk)?;
+        let has_history = step.walk().has_history(&tx.view(), &versions)?;
+        for found in &versions {
+            let share = step.authors.share_in(state, tx, step.walk(), found, has_history)?;
+            if undo.is_decided {
+                tx.work += work_of(&found.row);
+                mend(state, tx, step, &mut undo, found, share)?;
+            } else {
+                if found.row.version < step.progress.version {
+                    pass(state, tx, step, found)?;
+                }
+                decide(&mut undo, found, &share);
+            }
+            undo.below = found.row.version;
+        }
+        *read += versions.len();
+        if versions.len() == chunk {
+            if *read >= limit || state.is_spent(tx) {
+                step.progress.undo = Some(undo);
+                return Ok(false);
+            }
+        } else if undo.is_decided {
+            finish(state, tx, step, &undo)?;
+            step.progress.version = 0;
+            return Ok(true);
+        } else {
+            undo.is_decided = true;
+            undo.below = u64::MAX;
+        }
+    }
+}
+
+/// Takes the next older version of the key into the decision.
+fn decide(undo: &mut KeyUndo, found: &Found, share: &Share) {
+    let row = &found.row;
+    if found.table == t::OBJECTS {
+        undo.current = row.version;
+    }
+    if let Some((author, time_ms)) = share.change {
+        undo.changed_by = author;
+        undo.changed_ms = time_ms;
+    }
+    // The deletion of a `null` version ends the file. That of another version only uncovers an older one.
+    let is_ended_by_others = found.is_deleted() && !share.has_removed && !row.named;
+
+    if share.has_added {
+        if is_ended_by_others {
+            note_edit(undo, row.deleted_by, departure_ms(row));
+        }
+        let stood_until_edit = !found.is_deleted() || departure_ms(row) >= undo.edited_ms;
+        undo.is_edit_on_top |= undo.edited_ms != 0 && stood_until_edit;
+        undo.buried_ms = arrival_ms(row);
+        undo.has_lost_own |= !row.is_marker && found.table != t::OBJECTS;
+        return;
+    }
+
+    // An honest rule or program may have deleted the version only because the authors had made it an older one.
+    let was_buried = undo.wanted == 0 && undo.buried_ms != 0 && row.replaced_ms >= undo.buried_ms;
+    let is_taken = found.is_deleted() && (share.has_removed || was_buried);
+    // A key has one `null` version at a time, so a later one of others has its place.
+    let is_displaced = is_taken && !row.named && undo.edited_ms >= departure_ms(row);
+    let survives = !found.is_deleted() || (is_taken && !is_displaced);
+    if !row.is_marker && (is_displaced || (survives && undo.is_edit_on_top)) {
+        undo.original = row.version;
+    }
+    if survives && undo.wanted == 0 {
+        undo.wanted = row.version;
+        undo.is_wanted_an_object = !row.is_marker;
+    }
+    if survives && found.is_deleted() && !row.named && undo.returning_null == 0 {
+        undo.returning_null = row.version;
+    }
+
+    note_edit(undo, row.author, arrival_ms(row));
+    if is_ended_by_others && !is_taken {
+        note_edit(undo, row.deleted_by, departure_ms(row));
+    }
+    undo.buried_ms = 0;
+    undo.is_edit_on_top = false;
+}
+
+fn note_edit(undo: &mut KeyUndo, author: u64, time_ms: u64) {
+    if time_ms > undo.edited_ms {
+        undo.edited_by = author;
+        undo.edited_ms = time_ms;
+    }
+}
+
+/// Removes a version of the authors, or gives another version back what they have taken.
+fn mend(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+    undo: &mut KeyUndo,
+    found: &Found,
+    share: Share,
+) -> Result<()> {
+    // Others have deleted the bucket since.
+    if present_bucket(state, step).is_none() {
+        return Ok(());
+    }
+    if share.has_added {
+        return remove(state, tx, step, undo, found);
+    }
+    let row = &found.row;
+    let earlier = match share.properties {
+        Some(then) => with(&with_access(row, then.is_public), Some(then.tags), then.lock),
+        None => row.clone(),
+    };
+    let bucket = bucket_for(state, tx, step, row.named || row.is_marker)?;
+    if found.is_deleted() {
+        let returns = row.version == undo.wanted
+            || row.version == undo.returning_null
+            || (share.has_removed && row.named);
+        if !returns {
+            return Ok(());
+        }
+        if !row.named && find_version(&tx.view(), bucket, &found.key, NULL_VERSION)?.is_some() {
+            undo.needs_copy |= row.version == undo.wanted;
+            return Ok(());
+        }
+        put_back(state, tx, step, bucket, found, &earlier, false)?;
+        raise(&mut step.counts.older_versions, row.version != undo.wanted || row.is_marker);
+    }
+    restore_properties(state, tx, step, bucket, found, &earlier)
+}
+
+fn remove(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+    undo: &mut KeyUndo,
+    found: &Found,
+) -> Result<()> {
+    let bucket = bucket_for(state, tx, step, false)?;
+    let Some(row) = live(tx, bucket, &found.key, &found.row)? else { return Ok(()) };
+    let is_above_wanted = row.version > undo.wanted;
+    if is_above_wanted && !undo.is_wanted_an_object && !step.restore.removes_newer {
+        step.keep(&row);
+    } else if !remove_version(state, tx, step, bucket, &row)? {
+        raise(&mut step.counts.locks_kept, true);
+        undo.needs_copy |= is_above_wanted;
+        step.keep(&row);
+    }
+    Ok(())
+}
+
+/// Makes the right version current where the second pass could not, and counts the result for the key.
+fn finish(state: &mut GuardLayer, tx: &mut Tx<'_>, step: &mut Step<'_>, undo: &KeyUndo) -> Result<()> {
+    let wanted = version_of_key(state, tx, step, undo.wanted)?.filter(|found| !found.row.is_marker);
+    let original = version_of_key(state, tx, step, undo.original)?;
+    // Somebody may have put the original back already.
+    let original =
+        original.filter(|it| wanted.as_ref().is_none_or(|wanted| copy_of(&wanted.row) != copy_of(&it.row)));
+    let Some(bucket) = present_bucket(state, step) else {
+        if wanted.is_some() || original.is_some() {
+            review::doubt(step, Doubt::Edited, 0, undo.changed_ms);
+        }
+        return Ok(());
+    };
+    if let Some(original) = &original {
+        if step.restore.undoes_edits {
+            copy_to_top(state, tx, step, original, &original.row)?;
+            step.count_object(&original.row);
+            return Ok(());
+        }
+        review::doubt(step, Doubt::Edited, undo.edited_by, undo.edited_ms);
+    }
+
+    let current = version_of_key(state, tx, step, undo.current)?;
+    let is_current_theirs = match &current {
+        Some(current) => step.authors.share_in(state, tx, step.walk(), current, true)?.has_added,
+        None => false,
+    };
+    match wanted {
+        Some(wanted) if wanted.row.version != undo.current => {
+            if undo.needs_copy {
+                // A client may have written since the first pass, unless the tenant is frozen.
+                let present = ObjectEntry::read(tx, bucket, &wanted.key)?.row;
+                let is_theirs = present.as_ref().is_none_or(|it| step.authors.include(it.author));
+                if !is_theirs && !step.restore.undoes_edits {
+                    review::doubt(step, Doubt::Edited, present.map_or(0, |it| it.author), undo.changed_ms);
+                    return Ok(());
+                }
+                copy_to_top(state, tx, step, &wanted, &wanted.row)?;
+            }
+            step.count_object(&wanted.row);
+            review::doubt_undone_change(step, undo);
+        }
+        Some(_) => {}
+        None => {
+            if is_current_theirs {
+                step.count_newer_key();
+                if step.restore.removes_newer && undo.needs_copy {
+                    // A delete marker hides the locked version.
+                    state.delete_version(tx, bucket, &step.progress.key.clone(), 0, false)?;
+                }
+            }
+            review::doubt_new_key(step, undo, is_current_theirs);
+        }
+    }
+    Ok(())
+}
+
+fn present_bucket(state: &GuardLayer, step: &Step<'_>) -> Option<BucketId> {
+    state.bucket(&step.restore.tenant, &step.progress.bucket).ok().map(|row| BucketId(row.id))
+}
+
+/// The version of the present key with this number, wherever it is now. `None` for 0.
+fn version_of_key(state: &GuardLayer, tx: &Tx<'_>, step: &Step<'_>, version: u64) -> Result<Option<Found>> {
+    if version == 0 {
+        return Ok(None);
+    }
+    let key = step.progress.key.clone();
+    if let Some(bucket) = present_bucket(state, step)
+        && let Some(row) = live(tx, bucket, &key, &wire::ObjectRow { version, ..Default::default() })?
+    {
+        return Ok(Some(Found { key, row, table: t::VERSIONS }));
+    }
+    let deleted =
+        tx.row(t::DELETED, &t::deleted_key(&step.restore.tenant, &step.progress.bucket, &key, version))?;
+    Ok(deleted.map(|row| Found { key, row, table: t::DELETED }))
+}
