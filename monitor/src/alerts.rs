@@ -96,9 +96,9 @@ fn of_code(code: &Code) -> Alert {
     let word = |word: &str| word[..1].to_owned() + &word[1..].to_lowercase();
     let (labels, details) = match code.name {
         "MASS_DELETION" => (
-            ", actor, as_of",
-            " It began after {{ $labels.as_of }}, by {{ $labels.actor }}. \
-             To undo it: clusterctl tenant restore {{ $labels.id }} --as-of {{ $labels.as_of }}",
+            ", actor, as_of, bucket",
+            " It seems to have begun after {{ $labels.as_of }}, by {{ $labels.actor }}{{ with $labels.bucket }}, in bucket {{ . }}{{ end }}. \
+             For the evidence, and the command that undoes it: clusterctl tenant incident {{ $labels.id }}",
         ),
         _ => ("", ""),
     };

@@ -166,9 +166,36 @@ fn ledger(tenant: &str, change: impl FnOnce(&mut wire::Ledger)) -> wire::LedgerS
 /// The healthy cluster, in which a stolen key deletes objects.
 pub(crate) fn attacked() -> wire::GetStatusReply {
     let actor = Some(wire::Actor { access_key: "CKSTOLEN4QX7M2PLW9AB".into(), ..Default::default() });
-    let alarm = wire::MassDeletion { began_ms: NOW_MS - 8_400_000, actor, versions: 15_000, bytes: 1 << 40 };
+    let alarm = wire::MassDeletion {
+        began_ms: NOW_MS - 8_400_000,
+        actor,
+        versions: 15_000,
+        bytes: 1 << 40,
+        ..Default::default()
+    };
     let mut status = healthy();
     status.protection.get_or_insert_default().ledgers = vec![ledger("dijon", |row| row.alarm = Some(alarm))];
+    status
+}
+
+/// The healthy cluster, in which a backup program has raised a false alarm before an intruder began.
+pub(crate) fn with_two_suspects() -> wire::GetStatusReply {
+    let suspect = |key: &str, bucket: &str, began_ms| wire::MassDeletion {
+        actor: Some(wire::Actor { access_key: key.into(), ..Default::default() }),
+        bucket: bucket.into(),
+        began_ms,
+        versions: 200,
+        ..Default::default()
+    };
+    let pruner = wire::MassDeletion { has_worked: true, ..suspect("PRUNER", "backups", 2_000) };
+    let description = "PC of the reception".into();
+    let thief =
+        wire::MassDeletion { description, prepared_ms: 1_000, ..suspect("THIEF", "documents", 3_000) };
+    let mut status = healthy();
+    status.protection.get_or_insert_default().ledgers = vec![ledger("dijon", |row| {
+        row.alarm = Some(pruner.clone());
+        row.suspects = vec![pruner, thief];
+    })];
     status
 }
 

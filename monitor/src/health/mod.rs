@@ -20,7 +20,7 @@ pub use codes::{CODES, Code, Kind, Severity};
 pub use known::not_known;
 pub use notices::notices;
 pub use problems::problems;
-pub(crate) use tenants::{alarms, before, keys, ledgers, recovery_commands};
+pub(crate) use tenants::{alarms, before, close_command, keys, ledgers, recovery_commands};
 pub use topology::small_disks;
 
 /// A problem, or a notice.

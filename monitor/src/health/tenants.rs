@@ -15,11 +15,11 @@ pub(crate) fn ledgers(
     all.filter_map(|status| Some((status.ledger.as_ref()?, status)))
 }
 
-/// The open alarms of mass deletion.
+/// The open alarms of mass deletion: one for each suspect.
 pub(crate) fn alarms(
     status: &wire::GetStatusReply,
 ) -> impl Iterator<Item = (&wire::Ledger, &wire::MassDeletion)> {
-    ledgers(status).filter_map(|(ledger, _)| Some((ledger, ledger.alarm.as_ref()?)))
+    ledgers(status).flat_map(|(ledger, _)| ledger.alarms().iter().map(move |alarm| (ledger, alarm)))
 }
 
 /// The access keys that are suspended or expire soon.
@@ -27,47 +27,65 @@ pub(crate) fn keys(status: &wire::GetStatusReply) -> impl Iterator<Item = &wire:
     status.protection.iter().flat_map(|protection| &protection.keys)
 }
 
-/// The last millisecond before the first loss, in RFC 3339. A whole second would undo too much or too little.
+/// The last millisecond before the attack, in RFC 3339. A whole second would undo too much or too little.
 pub(crate) fn before(alarm: &wire::MassDeletion) -> String {
-    Timestamp::from_millis(alarm.began_ms.saturating_sub(1)).to_exact_string()
+    Timestamp::from_millis(alarm.as_of_ms()).to_exact_string()
 }
 
 /// The commands that freeze the tenant, examine the deletion, stop its actor, restore and thaw. A needless step is `None`.
+///
+/// The restore is that for all suspects of the tenant, since they may have changed the same files.
 pub(crate) fn recovery_commands(ledger: &wire::Ledger, alarm: &wire::MassDeletion) -> [Option<String>; 5] {
-    let (tenant, time) = (&ledger.tenant, before(alarm));
+    let tenant = &ledger.tenant;
+    let since =
+        if ledger.suspects.is_empty() { format!(" --since {}", before(alarm)) } else { String::new() };
     [
         ledger.frozen.is_none().then(|| format!("clusterctl tenant freeze {tenant}")),
-        Some(format!("clusterctl tenant incident {tenant} --since {time}")),
+        Some(format!("clusterctl tenant incident {tenant}{since}")),
         alarm.actor.as_ref().and_then(wire::Actor::stop_command),
-        Some(format!("clusterctl tenant restore {tenant} --as-of {time}")),
+        ledger.advised_command(),
         Some(format!("clusterctl tenant thaw {tenant}")),
     ]
+}
+
+/// The command that ends a false alarm, and leaves those of other suspects open.
+pub(crate) fn close_command(ledger: &wire::Ledger, alarm: &wire::MassDeletion) -> String {
+    let command = format!("clusterctl tenant incident {} --close", ledger.tenant);
+    match &alarm.actor {
+        Some(actor) if !ledger.suspects.is_empty() => format!("{command} --by {}", actor.word()),
+        _ => command,
+    }
 }
 
 /// The commands in one line. A label precedes the thaw, so that pasting the line into a shell leaves the tenant frozen.
 fn recovery_line(ledger: &wire::Ledger, alarm: &wire::MassDeletion) -> String {
     let [steps @ .., thaw] = recovery_commands(ledger, alarm);
     format!(
-        "{}; afterwards: {}; after a false alarm: clusterctl tenant incident {} --close",
+        "{}; afterwards: {}; after a false alarm: {}",
         Vec::from_iter(steps.into_iter().flatten()).join("; "),
         thaw.unwrap_or_default(),
-        ledger.tenant
+        close_command(ledger, alarm)
     )
 }
 
 pub(super) fn mass_deletions(status: &wire::GetStatusReply) -> impl Iterator<Item = Problem> {
-    alarms(status).map(|(ledger, alarm)| Problem {
-        code: "MASS_DELETION",
-        subject: Subject::Tenant(ledger.tenant.clone()),
-        text: format!(
-            "{} of tenant {}, with {}, were deleted or replaced since {}, mostly by {}",
-            count(alarm.versions, "version"),
-            ledger.tenant,
-            size(alarm.bytes),
-            Timestamp::from_millis(alarm.began_ms),
-            alarm.actor.clone().unwrap_or_default()
-        ),
-        next: recovery_line(ledger, alarm),
+    alarms(status).map(|(ledger, alarm)| {
+        let bucket =
+            if alarm.bucket.is_empty() { String::new() } else { format!("bucket {} of ", alarm.bucket) };
+        Problem {
+            code: "MASS_DELETION",
+            subject: Subject::Tenant(ledger.tenant.clone()),
+            text: format!(
+                "{} of {bucket}tenant {}, with {}, were deleted or replaced since {}, {} {}",
+                count(alarm.versions, "version"),
+                ledger.tenant,
+                size(alarm.bytes),
+                Timestamp::from_millis(alarm.began_ms),
+                if ledger.suspects.is_empty() { "mostly by" } else { "by" },
+                alarm.author()
+            ),
+            next: recovery_line(ledger, alarm),
+        }
     })
 }
 
@@ -233,6 +251,22 @@ mod tests {
         assert_eq!(
             before(&wire::MassDeletion { began_ms: 1008, ..Default::default() }),
             "1970-01-01T00:00:01.007Z"
+        );
+    }
+
+    /// The pruning of one program hides no other suspect. Each has its problem, and one restore undoes the changes of both.
+    #[test]
+    fn each_suspect_has_its_problem() {
+        let found = problems(&crate::tests::with_two_suspects());
+        assert_eq!(found.len(), 2, "{found:?}");
+        assert!(found[0].text.contains("of bucket backups of tenant dijon"), "{found:?}");
+        assert!(found[1].text.ends_with("by access key THIEF (\"PC of the reception\")"), "{found:?}");
+        assert_eq!(
+            found[1].next,
+            "clusterctl tenant freeze dijon; clusterctl tenant incident dijon; clusterctl s3 key suspend THIEF; \
+             clusterctl tenant restore dijon --by PRUNER --by THIEF --since 1970-01-01T00:00:01.999Z \
+             --prepared-since 1970-01-01T00:00:00.999Z; afterwards: clusterctl tenant thaw dijon; \
+             after a false alarm: clusterctl tenant incident dijon --close --by THIEF"
         );
     }
 

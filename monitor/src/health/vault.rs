@@ -30,7 +30,10 @@ pub(super) fn alarms(status: &wire::GetStatusReply) -> impl Iterator<Item = Prob
                 ),
             })
         };
-        let lost = format!("tenant {tenant} has lost a large share of its data at the source");
+        let mut lost = format!("tenant {tenant} has lost a large share of its data at the source");
+        if alarm.mass_change_began_ms != 0 {
+            lost += &format!(", probably since {}", Timestamp::from_millis(alarm.mass_change_began_ms));
+        }
         let forged = format!("the source contradicts the history of tenant {tenant}{}", reason(conflict));
         let unread = format!("the source cannot read versions of tenant {tenant}, which its points lack{}", reason(&alarm.gap));
         let gap = problem("VAULT_GAP", alarm.gap_ms, unread).map(|gap| Problem {

@@ -44,16 +44,25 @@ impl Metrics {
         let counts = CODES.iter().map(|code| (vec![label("code", code.name)], count(code.name)));
         self.gauges("problems", "The number of problems with this health code.", counts);
         let distinct = BTreeSet::from_iter(problems.iter().map(|problem| (problem.code, &problem.subject)));
-        let placed = distinct.into_iter().map(|(code, subject)| {
+        let mut placed = Vec::new();
+        for (code, subject) in distinct {
             let (id, place) = place_of(status, subject);
-            let alarm = alarms(status).find(|(ledger, _)| code == "MASS_DELETION" && ledger.tenant == id);
-            let mut labels = vec![label("code", code), label("id", id), label("place", place)];
-            if let Some((_, alarm)) = alarm {
-                let actor = alarm.actor.clone().unwrap_or_default();
-                labels.extend([label("actor", actor), label("as_of", before(alarm))]);
+            let labels = vec![label("code", code), label("id", &id), label("place", place)];
+            if code != "MASS_DELETION" {
+                placed.push((labels, 1.0));
+                continue;
             }
-            (labels, 1.0)
-        });
+            // Each suspect has a series, so a new one fires an alert while that of another is silenced.
+            for (_, alarm) in alarms(status).filter(|(ledger, _)| ledger.tenant == id) {
+                let mut labels = labels.clone();
+                labels.push(label("actor", alarm.actor.clone().unwrap_or_default()));
+                labels.push(label("as_of", before(alarm)));
+                if !alarm.bucket.is_empty() {
+                    labels.push(label("bucket", &alarm.bucket));
+                }
+                placed.push((labels, 1.0));
+            }
+        }
         self.gauges("problem", "1 for each problem, with the id and the place of its subject.", placed);
     }
 

@@ -6,7 +6,9 @@ use maud::{Markup, html};
 use proto::{printable, wire};
 
 use super::{ATTACK, Page, class, for_operators};
-use crate::health::{Code, Problem, Severity, Subject, alarms, keys, ledgers, recovery_commands};
+use crate::health::{
+    Code, Problem, Severity, Subject, alarms, close_command, keys, ledgers, recovery_commands,
+};
 use crate::space::quota_percent;
 use crate::summary::{is_rack_down, racks};
 
@@ -147,7 +149,13 @@ impl Page<'_> {
             |english, french, time_ms| format!("{} {}", language.pick(english, french), self.time(time_ms));
         let text = match (problem.code, &problem.subject) {
             ("MASS_DELETION", Subject::Tenant(name)) => {
-                let (ledger, alarm) = alarms(status).find(|(ledger, _)| ledger.tenant == *name)?;
+                // The problems of a tenant's suspects are in the order of its alarms.
+                let of_tenant =
+                    |other: &&Problem| (other.code, &other.subject) == (problem.code, &problem.subject);
+                let place =
+                    self.problems.iter().filter(of_tenant).position(|other| other.text == problem.text)?;
+                let (ledger, alarm) =
+                    alarms(status).filter(|(ledger, _)| ledger.tenant == *name).nth(place)?;
                 return Some(self.mass_deletion(ledger, alarm));
             }
             ("TENANT_FROZEN", Subject::Tenant(name)) => {
@@ -212,12 +220,18 @@ impl Page<'_> {
                 format!("{files} ({size}) since {time}, {ago} ago."),
                 format!("{files} ({size}) depuis le {time}, il y a {ago}."),
             ))
-            p { (source) strong { (printable(&name)) } }
+            p {
+                (source) strong { (printable(&name)) }
+                @if !alarm.description.is_empty() { " (" (printable(&alarm.description)) ")" }
+                @if !alarm.bucket.is_empty() {
+                    (language.pick(", in bucket ", ", dans le compartiment ")) strong { (printable(&alarm.bucket)) }
+                }
+            }
             ol { @for (step, command) in steps.iter().zip(&commands) {
                 @if let Some(command) = command { li { (step) (command_line(command)) } }
             } }
             p { (language.pick("If this was intended, end the alarm:", "Si c’était voulu, clore l’alerte\u{a0}:")) }
-            (command_line(&format!("clusterctl tenant incident {} --close", ledger.tenant)))
+            (command_line(&close_command(ledger, alarm)))
         }
     }
 }
