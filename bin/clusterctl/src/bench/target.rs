@@ -43,7 +43,14 @@ impl Target {
             None => make(session, &tenant, arguments.profile.as_ref()).await?,
         };
         let bucket = tenant.bucket(name);
-        bucket.settings().await?;
+        let settings = bucket.settings().await?;
+        let is_declared = is_made && session.is_operator() && declare_routine(&bucket).await?;
+        if !is_declared && settings.routine.is_none() {
+            note(&format!(
+                "clusterctl: the measurement deletes its objects from bucket {}, which may raise the alarm MASS_DELETION",
+                bucket.name()
+            ));
+        }
         let prefix = format!("clusterctl-bench-{:08x}/", OsRng::new().u64() >> 32);
         Ok(Self { tenant, bucket, prefix, is_made })
     }
@@ -88,6 +95,15 @@ impl Target {
         let found: Vec<_> = page.versions.into_iter().map(version).collect();
         self.bucket.delete_many(&found).await?;
         Ok(!found.is_empty())
+    }
+}
+
+/// The bucket of a measurement loses all its objects, and that is no attack. Returns false below level 5.
+async fn declare_routine(bucket: &Bucket<Host>) -> anyhow::Result<bool> {
+    let routine = Some(wire::Routine { alarm_percent: Some(0), ..Default::default() });
+    match bucket.set(wire::SetBucket { routine, ..Default::default() }).await {
+        Err(error) if error.code() == Some(ErrorCode::UpgradeNeeded) => Ok(false),
+        set => Ok(set.map(|()| true)?),
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod expiry;
 mod public;
+mod routine;
 
 use clap::Subcommand;
 use proto::wire::change_request::Change;
@@ -44,6 +45,8 @@ pub(crate) enum Command {
     Expiry(expiry::ExpiryArguments),
     /// Show its public part, or allow or withdraw public access. S3 clients and the portal then publish.
     Public(public::Arguments),
+    /// Show or declare its ordinary work, such as the pruning of old backups, which then raises no alarm.
+    Routine(routine::Arguments),
     /// Remove an empty bucket, or a bucket with all its objects.
     Rm {
         /// Name of the bucket.
@@ -63,6 +66,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
         Command::Rm { name, deletion } => remove_bucket(session, &name, &deletion).await,
         Command::Expiry(arguments) => expiry::run(session, &arguments).await,
         Command::Public(arguments) => public::run(session, &arguments).await,
+        Command::Routine(arguments) => routine::run(session, &arguments).await,
         Command::Ls => list_buckets(session).await,
     }
 }

@@ -141,11 +141,21 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
     ("tenant busy", FlagFilters, &["", "--sort bytes --place nodes"]),
     ("tenant freeze", Operand, &["dijon", "--all"]),
     ("tenant thaw", Operand, &["dijon", "--all"]),
-    ("tenant incident", Operand, &["dijon", "dijon --since 2026-12-24T18:00:00+01:00", "dijon --close"]),
+    (
+        "tenant incident",
+        Operand,
+        &["dijon", "dijon --since 2026-12-24T18:00:00+01:00", "dijon --close --by CADOLEA192B7F3K4M5N6"],
+    ),
+    (
+        "tenant changes",
+        Operand,
+        &["dijon --by CADOLEA192B7F3K4M5N6 --since 2026-12-24T18:00:00+01:00", "dijon --by operator/alice"],
+    ),
     (
         "tenant restore",
         Operand,
         &[
+            "dijon --by CADOLEA192B7F3K4M5N6 --since 2026-12-24T18:00:00+01:00",
             "dijon --as-of 2026-12-24T18:00:00+01:00 --remove-newer --dry-run",
             "dijon --as-of 2026-12-24T18:00:00+01:00 --bucket share --into share-friday",
         ],
@@ -156,6 +166,7 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
     ("bucket quota", Needs, &["share --bytes 2TB"]),
     ("bucket expiry", Needs, &["share", "share --remove old-logs"]),
     ("bucket public", Needs, &["media --allow", "media --withdraw"]),
+    ("bucket routine", Needs, &["backups", "backups --pruned-after 14d", "restic --alarm-percent 40"]),
     ("bucket rm", Needs, &["share --with-objects --dry-run"]),
     ("bucket ls", Needs, &[""]),
     ("usage", FlagFilters, &["dijon", "--buckets --csv", "--metadata"]),
@@ -189,6 +200,7 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
     ("object get", Needs, &["share/2026/budget.ods ."]),
     ("object ls", Needs, &["share/2026/"]),
     ("object stat", Needs, &["share/2026/budget.ods"]),
+    ("object history", Needs, &["share/2026/budget.ods"]),
     ("object rm", Needs, &["share/2026/budget.ods"]),
     ("object undelete", Needs, &["share/2026/budget.ods", "share/2026/ --as-of 2026-12-24T18:00:00+01:00"]),
     ("object explain", Needs, &["share/2026/budget.ods"]),

@@ -32,7 +32,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Energy => energy::run(session).await?,
         Command::Upgrade(command) => upgrade::run(session, command).await?,
         Command::Profile(command) => profile::run(session, command).await?,
-        Command::Tenant(command) => tenant::run(session, command).await?,
+        Command::Tenant(command) => return tenant::run(session, command).await,
         Command::Bucket(command) => bucket::run(session, command).await?,
         Command::Usage(asked) => usage::show(session, &asked).await?,
         Command::Portal(command) => portal::run(session, command).await?,

@@ -3,6 +3,7 @@
 mod attributes;
 mod explain;
 mod get;
+mod history;
 mod list;
 mod put;
 mod remove;
@@ -36,6 +37,11 @@ pub(crate) enum Command {
         /// BUCKET/KEY.
         object: Path,
     },
+    /// List the changes of a file, with their authors. Deleted versions are included during their grace period.
+    History {
+        /// BUCKET/KEY.
+        object: Path,
+    },
     /// Delete objects. With --recursive: delete all objects below a prefix. A missing object is not an error.
     Rm(remove::Arguments),
     /// Restore deleted or replaced objects. Shows the plan, and asks unless it is one deleted object.
@@ -60,6 +66,7 @@ pub(crate) async fn run(session: &Session, command: &Command) -> anyhow::Result<
         Command::Undelete(arguments) => return undelete::run(session, arguments).await,
         Command::Ls(arguments) => list::run(session, arguments).await?,
         Command::Stat { object } => stat(session, object).await?,
+        Command::History { object } => history::run(session, object).await?,
         Command::Explain { object } => explain::run(session, object).await?,
     }
     Ok(ExitCode::SUCCESS)

@@ -190,6 +190,11 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
             .iter()
             .for_each(|warning| note(&format!("warning: {warning}")));
     }
+    if objects > 0 && !is_key {
+        note(
+            "each restored object is a copy with a new time and id; `clusterctl tenant restore --remove-newer` keeps those",
+        );
+    }
     if arguments.dry_run
         && objects > 0
         && let Ok(now) = bucket.settings().await

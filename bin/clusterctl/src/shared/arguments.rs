@@ -44,6 +44,15 @@ impl<T: FromStr> FromStr for Limit<T> {
     }
 }
 
+/// Parses `25`, `25%` or `off`, which is 0.
+pub(crate) fn parse_percent(text: &str) -> Result<u32, &'static str> {
+    if text.eq_ignore_ascii_case("off") {
+        return Ok(0);
+    }
+    let percent = text.trim_end_matches('%').trim().parse().ok();
+    percent.filter(|percent| *percent > 0).ok_or("write a whole percentage above 0, such as 25, or off")
+}
+
 #[cfg(test)]
 mod tests {
     use proto::TypedSize;
@@ -95,5 +104,12 @@ mod tests {
         assert!(matches!("100\u{202f}000".parse(), Ok(Limit(Some(Count(100_000))))));
         assert!("100,000".parse::<Count>().is_err());
         assert!("x".parse::<Limit<Count>>().is_err());
+    }
+
+    /// 0 could mean "always" as well as "never", so it is refused.
+    #[test]
+    fn percentages() {
+        assert_eq!(["25", "250 %", "OFF"].map(parse_percent), [Ok(25), Ok(250), Ok(0)]);
+        assert!(["0", "-1", "2.5", "", "%"].iter().all(|text| parse_percent(text).is_err()));
     }
 }

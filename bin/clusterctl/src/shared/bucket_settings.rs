@@ -183,7 +183,12 @@ pub(crate) fn differences(change: &wire::BucketChange) -> Vec<Difference> {
         let [(setting, then), (_, now)] = buckets.each_ref().map(|bucket| describe(setting, bucket));
         Difference { setting, then, now }
     };
-    change.changed_settings().into_iter().map(difference).collect()
+    let mut differences = Vec::from_iter(change.changed_settings().into_iter().map(difference));
+    if change.changes_routine() {
+        let [then, now] = buckets.each_ref().map(|bucket| bucket.routine.unwrap_or_default().to_string());
+        differences.push(Difference { setting: "routine", then, now });
+    }
+    differences
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ pub(crate) const EXIT_NOT_WHOLE: u8 = 4;
 pub(crate) const EXIT_CANNOT_STOP: u8 = 5;
 pub(crate) const EXIT_WAITS: u8 = 6;
 pub(crate) const EXIT_UNREADABLE: u8 = 7;
+pub(crate) const EXIT_IN_DOUBT: u8 = 8;
 
 /// The error code of the cluster, if the error came from the cluster.
 pub(crate) fn code_of(error: &anyhow::Error) -> Option<ErrorCode> {

@@ -2,6 +2,7 @@
 
 pub(crate) mod approval;
 pub(crate) mod arguments;
+pub(crate) mod authors;
 pub(crate) mod bucket_settings;
 mod catch_up;
 pub(crate) mod exit;
@@ -23,4 +24,5 @@ pub(crate) mod session;
 pub(crate) mod signals;
 pub(crate) mod tenant_keys;
 pub(crate) mod tenants;
+pub(crate) mod trace;
 pub(crate) mod verbs;

@@ -12,7 +12,12 @@ pub(crate) fn subject(restore: &wire::Restore) -> String {
     let source =
         if bucket.is_empty() { format!("tenant {tenant}") } else { format!("bucket {tenant}/{bucket}") };
     let target = if into.is_empty() { String::new() } else { format!(" into bucket {into}") };
-    format!("{}{source} as of {}{target}", restore.part_text(), exact_time(restore.as_of_ms))
+    let (part, time) = (restore.part_text(), exact_time(restore.as_of_ms));
+    if !restore.is_by_author() {
+        return format!("{part}{source} as of {time}{target}");
+    }
+    let authors = Vec::from_iter(restore.authors.iter().map(ToString::to_string)).join(" and ");
+    format!("{part}{source} without the changes by {authors} after {time}")
 }
 
 /// The results of a task so far; none unless it is a restore.
@@ -42,6 +47,9 @@ pub(crate) fn result_json(task: &wire::Task) -> Option<RestoreJson> {
         remove_newer: restore.removes_newer,
         unlocks: restore.unlocks,
         into: Some(restore.into.clone()).filter(|into| !into.is_empty()),
+        by: restore.authors.iter().map(wire::Actor::word).collect(),
+        prepared_since_ms: Some(restore.prepared_ms).filter(|ms| *ms != 0),
+        undo_edits: restore.undoes_edits,
         counts: counts_json(&counts),
     })
 }
@@ -53,6 +61,9 @@ pub(crate) struct RestoreJson {
     remove_newer: bool,
     unlocks: bool,
     into: Option<String>,
+    by: Vec<String>,
+    prepared_since_ms: Option<u64>,
+    undo_edits: bool,
     counts: CountsJson,
 }
 
@@ -70,6 +81,7 @@ pub(crate) fn counts_text(restore: &wire::Restore, counts: &wire::RestoreCounts)
     let newer = if restore.removes_newer { "" } else { "; only --remove-newer deletes them" };
     let lines = [
         Some(labelled("restores", &format!("{objects} with {}, and {older}", size(counts.bytes)))),
+        line("copies", counts.copies, copies_text(restore, counts.copies)),
         line("tags", counts.tags, format!("of {}", count(counts.tags, "version"))),
         line("ACLs", counts.acls, format!("of {}", count(counts.acls, "version"))),
         line("locks", counts.locks, format!("of {}", count(counts.locks, "version"))),
@@ -85,8 +97,23 @@ pub(crate) fn counts_text(restore: &wire::Restore, counts: &wire::RestoreCounts)
         ),
         line("unlocks", counts.unlocked, format!("later locks and default retentions: {}", counts.unlocked)),
         line("keeps", counts.locks_kept, format!("later locks on {}", count(counts.locks_kept, "version"))),
+        line("keeps", counts.edited, format!("the later edits of {}", count(counts.edited, "file"))),
+        line(
+            "unknown",
+            counts.without_author,
+            format!("the authors of {} from before level 5", count(counts.without_author, "version")),
+        ),
     ];
     lines.into_iter().flatten().collect()
+}
+
+/// Programs that read a table as of a time, or address versions by their ids, rely on both.
+fn copies_text(restore: &wire::Restore, copies: u64) -> String {
+    let text = format!("{}, with a new time and id, since a newer version stays", count(copies, "object"));
+    if restore.removes_newer || restore.is_by_author() {
+        return text;
+    }
+    format!("{text}; with --remove-newer, they keep both")
 }
 
 pub(crate) fn counts_json(counts: &wire::RestoreCounts) -> CountsJson {
@@ -106,6 +133,12 @@ pub(crate) fn counts_json(counts: &wire::RestoreCounts) -> CountsJson {
         buckets: counts.buckets,
         buckets_differing: counts.buckets_differing,
         acls: counts.acls,
+        copies: counts.copies,
+        edited: counts.edited,
+        losses_left: counts.losses_left,
+        own_work: counts.own_work,
+        unknown_changes: counts.unknown_changes,
+        without_author: counts.without_author,
     }
 }
 
@@ -126,4 +159,10 @@ pub(crate) struct CountsJson {
     buckets: u64,
     buckets_differing: u64,
     acls: u64,
+    copies: u64,
+    edited: u64,
+    losses_left: u64,
+    own_work: u64,
+    unknown_changes: u64,
+    without_author: u64,
 }

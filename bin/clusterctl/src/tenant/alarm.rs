@@ -8,15 +8,6 @@ use crate::shared::json::{QuantityJson, quantity_json};
 use crate::shared::output::{quantity_text, size};
 use crate::shared::session::Session;
 
-/// Parses `25`, `25%` or `off`, which is 0.
-pub(crate) fn parse_percent(text: &str) -> Result<u32, &'static str> {
-    if text.eq_ignore_ascii_case("off") {
-        return Ok(0);
-    }
-    let percent = text.trim_end_matches('%').trim().parse().ok();
-    percent.filter(|percent| *percent > 0).ok_or("write a whole percentage above 0, such as 25, or off")
-}
-
 /// Shows or sets the threshold of a tenant's alarm.
 pub(crate) async fn run(session: &Session, name: &TenantName, percent: Option<u32>) -> anyhow::Result<()> {
     let admin = session.admin().await?;
@@ -40,7 +31,9 @@ pub(crate) async fn run(session: &Session, name: &TenantName, percent: Option<u3
             |percent| {
                 format!(
                     "the alarm is raised when tenant {name} loses {percent} % of its versions (at least {ALARM_VERSIONS_MIN}) \
-                     or of its bytes (at least {}) in 24 hours",
+                     or of its bytes (at least {}) in 24 hours\n\
+                     from level 5 on, the same holds for each bucket; for one that a program prunes: \
+                     clusterctl --tenant {name} bucket routine BUCKET",
                     size(ALARM_BYTES_MIN)
                 )
             },
@@ -58,16 +51,4 @@ struct AlarmJson {
     alarm_percent: Option<u32>,
     raised: bool,
     lost: QuantityJson,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// 0 could mean "always" as well as "never", so it is refused.
-    #[test]
-    fn percentages() {
-        assert_eq!(["25", "250 %", "OFF"].map(parse_percent), [Ok(25), Ok(250), Ok(0)]);
-        assert!(["0", "-1", "2.5", "", "%"].iter().all(|text| parse_percent(text).is_err()));
-    }
 }

@@ -111,19 +111,24 @@ fn own_restore(task: &wire::Task, ledger: &wire::Ledger) -> Option<String> {
     })
 }
 
-/// The ways in which the deletion of an open alarm could go on after a thaw: its access key, and the tenant's expiry rules.
+/// The ways in which the deletion of an open alarm could go on after a thaw: its access keys, and the tenant's expiry rules.
 async fn dangers(cluster: &Cluster<Host>, ledger: &wire::Ledger) -> anyhow::Result<Vec<String>> {
-    let Some(actor) = ledger.alarm.as_ref().and_then(|alarm| alarm.actor.as_ref()) else {
+    if ledger.alarm.is_none() {
         return Ok(Vec::new());
-    };
+    }
     let name: TenantName = ledger.tenant.parse()?;
     let keys = match cluster.admin().access_keys(Some(&name)).await {
         Err(error) if error.code() == Some(ErrorCode::NoSuchTenant) => return Ok(Vec::new()),
         keys => keys?,
     };
-    let works = keys.iter().any(|key| key.id == actor.access_key && key.suspended_ms == 0);
-    let mut dangers =
-        Vec::from_iter(works.then(|| format!("{actor} has raised the alarm, and can write again")));
+    let mut dangers = Vec::new();
+    for key in keys.iter().filter(|key| key.suspended_ms == 0) {
+        let is_its_alarm =
+            |alarm: &&wire::MassDeletion| alarm.actor.iter().any(|actor| actor.access_key == key.id);
+        if let Some(alarm) = ledger.alarms().iter().find(is_its_alarm) {
+            dangers.push(format!("{} has raised the alarm, and can write again", alarm.author()));
+        }
+    }
     let tenant = cluster.tenant(name.clone());
     for bucket in tenant.buckets().await? {
         let rules = tenant.bucket(bucket.name.parse()?).settings().await?.expiry;

@@ -2,21 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use proto::limits::DAY_MS;
-use proto::{ErrorCode, Serial, TenantName, Timestamp, wire};
+use client::Admin;
+use os::Host;
+use proto::limits::{DAY_MS, LOOK_BACK_MS};
+use proto::{ErrorCode, TenantName, Timestamp, wire};
 use serde::Serialize;
 
+use super::events::{self, EventJson, preparations};
+use super::evidence::{Evidence, LineJson};
 use crate::s3::key::{AccessKeyJson, key_json, key_table};
 use crate::shared::arguments::parse_time;
+use crate::shared::authors::{ActorJson, Authors};
 use crate::shared::json::{QuantityJson, quantity_json};
-use crate::shared::output::{count, exact_time, labelled, quantity_text, table, time};
+use crate::shared::output::{exact_time, labelled, quantity_text, table, time};
 use crate::shared::progress::spinner;
 use crate::shared::session::Session;
-
-/// An intruder may change settings long before the first deletion. The report looks back this far for such changes.
-pub(super) const LOOK_BACK_MS: u64 = 7 * DAY_MS;
-/// Events in one table of the text. JSON has all.
-const EVENTS_MAX: usize = 50;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -29,6 +29,9 @@ pub(crate) struct Arguments {
     /// End the alarm, and count the tenant's losses from zero. A freeze stays.
     #[arg(long, conflicts_with = "since")]
     close: bool,
+    /// With --close: end only the alarms of this author. May be repeated.
+    #[arg(long, value_name = "AUTHOR", requires = "close")]
+    by: Vec<String>,
 }
 
 struct Report {
@@ -37,8 +40,10 @@ struct Report {
     /// The sums of each actor, the one with the most lost versions first.
     actors: Vec<wire::Activity>,
     events: Vec<wire::Event>,
-    /// The changes that the actor of the alarm made before `since_ms`.
+    /// The changes before `since_ms` with which the suspects may have prepared the attack.
     earlier: Vec<wire::Event>,
+    evidence: Evidence,
+    authors: Authors,
     keys: Vec<wire::AccessKey>,
 }
 
@@ -47,19 +52,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let (admin, name) = (session.admin().await?, &arguments.name);
     let ledger = admin.ledger(name).await?.ledger.unwrap_or_default();
     if arguments.close {
-        let set = wire::SetLossRules { tenant: name.to_string(), closes_alarm: true, ..Default::default() };
-        admin.set_loss_rules(set).await?;
-        let (had_alarm, is_frozen) = (ledger.alarm.is_some(), ledger.frozen.is_some());
-        session.format.print(
-            &ClosedJson { tenant: name.as_str().to_owned(), closed: had_alarm, frozen: is_frozen },
-            || {
-                let frozen = is_frozen
-                    .then(|| format!("\nit is still frozen; to end that: clusterctl tenant thaw {name}"));
-                let alarm = if had_alarm { "has no alarm any more" } else { "had no alarm" };
-                format!("tenant {name} {alarm}, and its losses count from zero{}", frozen.unwrap_or_default())
-            },
-        );
-        return Ok(());
+        return close(session, &admin, arguments, &ledger).await;
     }
     let now_ms = admin.status().await?.cluster_time_ms;
     let of_alarm = ledger.alarm.as_ref().map(|alarm| alarm.began_ms.saturating_sub(1));
@@ -67,14 +60,65 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         arguments.since.map(Timestamp::as_millis).or(of_alarm).unwrap_or(now_ms.saturating_sub(DAY_MS));
     anyhow::ensure!(since_ms <= now_ms, "--since is in the future: cluster time is {}", time(now_ms));
     let reading = spinner("reading the history");
-    let history = admin.history(name, since_ms.saturating_sub(LOOK_BACK_MS)).await?;
+    let history = admin.history(name, since_ms.saturating_sub(LOOK_BACK_MS + DAY_MS)).await?;
     let keys = match admin.access_keys(Some(name)).await {
         Err(error) if error.code() == Some(ErrorCode::NoSuchTenant) => Vec::new(),
         keys => keys?,
     };
-    let report = Report::new(since_ms, ledger, history, keys);
+    let report = Report::new(since_ms, now_ms, ledger, history, keys);
     reading.finish_and_clear();
     session.format.print(&report.to_json(), || report.to_text());
+    Ok(())
+}
+
+async fn close(
+    session: &Session,
+    admin: &Admin<Host>,
+    arguments: &Arguments,
+    ledger: &wire::Ledger,
+) -> anyhow::Result<()> {
+    let name = &arguments.name;
+    let mut clears = Vec::new();
+    if !arguments.by.is_empty() {
+        clears = Authors::read(admin, name).await?.called(&arguments.by)?;
+    }
+    let is_meant = |alarm: &&wire::MassDeletion| {
+        clears.is_empty() || clears.iter().any(|it| alarm.actor.as_ref() == Some(it))
+    };
+    let (closed, open): (Vec<_>, Vec<_>) = ledger.alarms().iter().partition(is_meant);
+    let closes_alarm = clears.is_empty();
+    admin
+        .set_loss_rules(wire::SetLossRules {
+            tenant: name.to_string(),
+            closes_alarm,
+            clears,
+            ..Default::default()
+        })
+        .await?;
+
+    let json =
+        ClosedJson { tenant: name.to_string(), closed: !closed.is_empty(), frozen: ledger.frozen.is_some() };
+    session.format.print(&json, || {
+        let alarm = if closed.is_empty() { "had no alarm" } else { "has no alarm any more" };
+        let mut lines = vec![if closes_alarm {
+            format!("tenant {name} {alarm}, and its losses count from zero")
+        } else {
+            format!("this author {alarm}, and its losses count from zero")
+        }];
+        for alarm in &open {
+            lines.push(format!("the alarm of {} stays", alarm.author()));
+        }
+        for alarm in closed.iter().filter(|alarm| !alarm.bucket.is_empty()) {
+            lines.push(format!(
+                "if these losses are ordinary work, declare it: clusterctl --tenant {name} bucket routine {} --pruned-after AGE",
+                alarm.bucket
+            ));
+        }
+        if ledger.frozen.is_some() {
+            lines.push(format!("it is still frozen; to end that: clusterctl tenant thaw {name}"));
+        }
+        lines.join("\n")
+    });
     Ok(())
 }
 
@@ -86,38 +130,10 @@ struct ClosedJson {
     frozen: bool,
 }
 
-/// The changes that the actor of the alarm made until a time. A restore to that time keeps them.
-pub(super) fn earlier_changes(
-    ledger: &wire::Ledger,
-    history: &wire::ListHistoryReply,
-    time_ms: u64,
-) -> Vec<wire::Event> {
-    let suspect = ledger.alarm.as_ref().and_then(|alarm| alarm.actor.as_ref());
-    // An intruder has to lift locks before he can delete. Such changes have no events, so their hour stands for them.
-    let of_versions =
-        history.activity.iter().filter(|hour| hour.locks + hour.tags + hour.acls > 0).map(|hour| {
-            wire::Event {
-                time_ms: hour.first_ms,
-                actor: hour.actor.clone(),
-                act: "change-versions".to_owned(),
-                detail: format!(
-                    "the locks of {}, the tags of {} and the ACLs of {}, between this time and {}",
-                    count(hour.locks, "version"),
-                    hour.tags,
-                    hour.acls,
-                    exact_time(hour.last_ms)
-                ),
-            }
-        });
-    let mut changes = Vec::from_iter(history.events.iter().cloned().chain(of_versions));
-    changes.retain(|event| suspect.is_some() && event.actor.as_ref() == suspect && event.time_ms <= time_ms);
-    changes.sort_by_key(|event| event.time_ms);
-    changes
-}
-
 impl Report {
     fn new(
         since_ms: u64,
+        now_ms: u64,
         ledger: wire::Ledger,
         history: wire::ListHistoryReply,
         keys: Vec<wire::AccessKey>,
@@ -126,8 +142,9 @@ impl Report {
         for row in history.activity.iter().filter(|row| row.last_ms > since_ms) {
             let first =
                 wire::Activity { actor: row.actor.clone(), first_ms: row.first_ms, ..Default::default() };
-            let sum = actors.entry(actor_text(row.actor.as_ref())).or_insert(first);
-            sum.last_ms = row.last_ms;
+            let sum = actors.entry(row.actor.clone().unwrap_or_default().to_string()).or_insert(first);
+            sum.first_ms = sum.first_ms.min(row.first_ms);
+            sum.last_ms = sum.last_ms.max(row.last_ms);
             sum.put.get_or_insert_default().add(row.put.unwrap_or_default());
             sum.lost.get_or_insert_default().add(row.lost.unwrap_or_default());
             (sum.settings, sum.tags, sum.locks) =
@@ -136,9 +153,11 @@ impl Report {
         }
         let mut actors: Vec<_> = actors.into_values().collect();
         actors.sort_by_key(|sum| std::cmp::Reverse(sum.lost.unwrap_or_default().versions));
-        let earlier = earlier_changes(&ledger, &history, since_ms);
+        let mut earlier = preparations(&ledger, &history, since_ms);
+        earlier.retain(|event| event.time_ms >= since_ms.saturating_sub(LOOK_BACK_MS));
+        let evidence = Evidence::new(&history.activity, since_ms, now_ms);
         let events = history.events.into_iter().filter(|event| event.time_ms > since_ms).collect();
-        Self { since_ms, ledger, actors, events, earlier, keys }
+        Self { since_ms, ledger, actors, events, earlier, evidence, authors: history.authors.into(), keys }
     }
 
     fn restore_command(&self, time_ms: u64) -> String {
@@ -153,7 +172,7 @@ impl Report {
     fn to_json(&self) -> ReportJson {
         let ledger = &self.ledger;
         let activity = |sum: &wire::Activity| ActivityJson {
-            actor: actor_json(sum.actor.as_ref()),
+            actor: self.authors.json_of(sum.actor.as_ref()),
             first_ms: sum.first_ms,
             last_ms: sum.last_ms,
             put: quantity_json(sum.put.unwrap_or_default()),
@@ -163,22 +182,22 @@ impl Report {
             locks: sum.locks,
             acls: sum.acls,
         };
-        let event = |event: &wire::Event| EventJson {
-            time_ms: event.time_ms,
-            actor: actor_json(event.actor.as_ref()),
-            act: event.act.clone(),
-            detail: event.detail.clone(),
-        };
-        let alarm = ledger.alarm.as_ref().map(|it| AlarmJson {
+        let event = |event: &wire::Event| events::to_json(event, &self.authors);
+        let alarm = |it: &wire::MassDeletion| AlarmJson {
             began_ms: it.began_ms,
-            actor: actor_json(it.actor.as_ref()),
+            actor: self.authors.json_of(it.actor.as_ref()),
             versions: it.versions,
             bytes: it.bytes,
-        });
+            bucket: Some(it.bucket.clone()).filter(|bucket| !bucket.is_empty()),
+            prepared_ms: Some(it.prepared_ms).filter(|ms| *ms != 0),
+        };
         ReportJson {
             tenant: ledger.tenant.clone(),
             since_ms: self.since_ms,
-            alarm,
+            alarm: ledger.alarm.as_ref().map(alarm),
+            suspects: ledger.suspects.iter().map(alarm).collect(),
+            losses: self.evidence.to_json(&self.authors),
+            undo: ledger.advised_undo().map(|restore| restore.command()),
             frozen: ledger
                 .frozen
                 .as_ref()
@@ -196,68 +215,98 @@ impl Report {
     }
 
     fn to_text(&self) -> String {
-        let (tenant, since) = (&self.ledger.tenant, exact_time(self.since_ms));
+        let since = exact_time(self.since_ms);
         let mut parts = vec![self.summary()];
         if self.actors.is_empty() && self.events.is_empty() {
             parts.push(format!("no change is recorded after {since}"));
         }
+        parts.extend(self.evidence.to_text());
         if !self.actors.is_empty() {
             parts.push(format!("changes by actor, counted in whole hours:\n{}", self.actors_table()));
         }
         if !self.events.is_empty() {
-            parts
-                .push(format!("changes of buckets, rules, keys and limits:\n{}", events_table(&self.events)));
+            parts.push(format!(
+                "changes of buckets, rules, keys and limits:\n{}",
+                events::to_table(&self.events, &self.authors)
+            ));
         }
         if !self.keys.is_empty() {
             parts.push(format!("access keys:\n{}", key_table(&self.keys)));
         }
         if !self.earlier.is_empty() {
             parts.push(format!(
-                "the actor of the alarm also made these changes before {since}:\n{}",
-                events_table(&self.earlier)
+                "these earlier changes may have prepared the attack:\n{}",
+                events::to_table(&self.earlier, &self.authors)
             ));
         }
-        let stop = self.ledger.alarm.as_ref().and_then(|alarm| alarm.actor.as_ref()?.stop_command());
-        let next = [
-            self.ledger
-                .frozen
-                .is_none()
-                .then(|| format!("to stop an attack: clusterctl tenant freeze {tenant}")),
-            stop.map(|command| format!("to lock the intruder out: {command}")),
-            Some(format!(
-                "to undo all changes since {since}, also the tenant's own: {}",
-                self.restore_command(self.since_ms)
-            )),
-            self.earlier_command().map(|command| format!("to undo the earlier changes, too: {command}")),
-            self.ledger
-                .alarm
-                .as_ref()
-                .map(|_| format!("after a false alarm: clusterctl tenant incident {tenant} --close")),
-        ];
-        parts.push(next.into_iter().flatten().collect::<Vec<_>>().join("\n"));
+        parts.push(self.advice().join("\n"));
         parts.join("\n\n")
+    }
+
+    /// The commands to type, in their order.
+    fn advice(&self) -> Vec<String> {
+        let (ledger, tenant) = (&self.ledger, &self.ledger.tenant);
+        let mut lines = Vec::new();
+        if ledger.frozen.is_none() {
+            lines.push(format!("to stop an attack: clusterctl tenant freeze {tenant}"));
+        }
+        for command in ledger.alarms().iter().filter_map(|alarm| alarm.actor.as_ref()?.stop_command()) {
+            let line = format!("to lock the intruder out: {command}");
+            if !lines.contains(&line) {
+                lines.push(line);
+            }
+        }
+        if let Some(undo) = ledger.advised_undo() {
+            let by =
+                Vec::from_iter(undo.authors.iter().map(|actor| format!("--by {}", actor.word()))).join(" ");
+            let since = exact_time(undo.as_of_ms);
+            lines.push(format!(
+                "to list the changes of the suspects: clusterctl tenant changes {tenant} {by} --since {since}"
+            ));
+            lines.push(format!("to undo them, and keep all other work: {}", undo.command()));
+        }
+        lines.push(format!(
+            "to undo all changes since {}, also the tenant's own: {}",
+            exact_time(self.since_ms),
+            self.restore_command(self.since_ms)
+        ));
+        if let Some(command) = self.earlier_command() {
+            lines.push(format!("to undo the earlier changes, too: {command}"));
+        }
+        if ledger.alarm.is_some() {
+            let one = if ledger.suspects.len() > 1 { "; for one suspect, add --by AUTHOR" } else { "" };
+            lines.push(format!("after a false alarm: clusterctl tenant incident {tenant} --close{one}"));
+        }
+        lines
+    }
+
+    fn alarm_text(&self, alarm: &wire::MassDeletion) -> String {
+        let lost = quantity_text(wire::Quantity { versions: alarm.versions, bytes: alarm.bytes });
+        if self.ledger.suspects.is_empty() {
+            return format!("{lost} lost since {}, mostly by {}", time(alarm.began_ms), alarm.author());
+        }
+        let place = if alarm.bucket.is_empty() {
+            "several buckets".to_owned()
+        } else {
+            format!("bucket {}", alarm.bucket)
+        };
+        format!("{lost} lost in {place} by {}, probably since {}", alarm.author(), time(alarm.began_ms))
     }
 
     fn summary(&self) -> String {
         let ledger = &self.ledger;
-        let alarm = ledger.alarm.as_ref().map_or_else(
-            || "none".to_owned(),
-            |alarm| {
-                let lost = quantity_text(wire::Quantity { versions: alarm.versions, bytes: alarm.bytes });
-                format!(
-                    "{lost} lost since {}, mostly by {}",
-                    time(alarm.began_ms),
-                    actor_text(alarm.actor.as_ref())
-                )
-            },
-        );
+        let mut alarms =
+            Vec::from_iter(ledger.alarms().iter().map(|alarm| labelled("alarm", &self.alarm_text(alarm))));
+        if alarms.is_empty() {
+            alarms.push(labelled("alarm", "none"));
+        }
         let frozen =
             ledger.frozen.as_ref().map(|it| format!("since {}, by {}", time(it.since_ms), it.reason));
         let deleted =
             quantity_text(wire::Quantity { versions: ledger.deleted_versions, bytes: ledger.deleted_bytes });
         let mut lines = vec![
             labelled("tenant", &format!("{}, after {}", ledger.tenant, exact_time(self.since_ms))),
-            labelled("alarm", &alarm),
+            alarms.join("\n"),
             labelled("frozen", frozen.as_deref().unwrap_or("no")),
             labelled("deleted", &format!("{deleted} can be restored")),
         ];
@@ -277,7 +326,7 @@ impl Report {
             let [settings, tags, locks, acls] =
                 [sum.settings, sum.tags, sum.locks, sum.acls].map(|number| number.to_string());
             vec![
-                actor_text(sum.actor.as_ref()),
+                self.authors.text_of(sum.actor.as_ref()),
                 time(sum.first_ms),
                 time(sum.last_ms),
                 put,
@@ -300,6 +349,10 @@ struct ReportJson {
     tenant: String,
     since_ms: u64,
     alarm: Option<AlarmJson>,
+    /// From level 5 on: the alarm of each bucket and author, their losses over time, and the command that undoes only their changes.
+    suspects: Vec<AlarmJson>,
+    losses: Vec<LineJson>,
+    undo: Option<String>,
     frozen: Option<FrozenJson>,
     deleted_versions: u64,
     deleted_bytes: u64,
@@ -328,15 +381,8 @@ struct AlarmJson {
     actor: ActorJson,
     versions: u64,
     bytes: u64,
-}
-
-/// A change of a bucket, a rule, a key or a limit.
-#[derive(Serialize)]
-struct EventJson {
-    time_ms: u64,
-    actor: ActorJson,
-    act: String,
-    detail: String,
+    bucket: Option<String>,
+    prepared_ms: Option<u64>,
 }
 
 /// The sum of the changes of one actor.
@@ -353,42 +399,6 @@ struct ActivityJson {
     acls: u64,
 }
 
-fn events_table(events: &[wire::Event]) -> String {
-    let row = |event: &wire::Event| {
-        vec![
-            exact_time(event.time_ms),
-            actor_text(event.actor.as_ref()),
-            event.act.clone(),
-            event.detail.clone(),
-        ]
-    };
-    let shown =
-        table(&["time", "actor", "action", "detail"], &[], events.iter().take(EVENTS_MAX).map(row).collect());
-    match events.len().saturating_sub(EVENTS_MAX) {
-        0 => shown,
-        more => format!("{shown}\n and {}; --json lists all", count(more as u64, "later change")),
-    }
-}
-
-fn actor_text(actor: Option<&wire::Actor>) -> String {
-    actor.cloned().unwrap_or_default().to_string()
-}
-
-fn actor_json(actor: Option<&wire::Actor>) -> ActorJson {
-    let wire::Actor { identity, serial, access_key } = actor.cloned().unwrap_or_default();
-    let given = |text: String| Some(text).filter(|text| !text.is_empty());
-    let serial = (!serial.is_empty()).then(|| Serial::new(&serial).to_string());
-    ActorJson { identity: given(identity), serial, access_key: given(access_key) }
-}
-
-/// The certificate and the access key with which a change was made.
-#[derive(Serialize)]
-struct ActorJson {
-    identity: Option<String>,
-    serial: Option<String>,
-    access_key: Option<String>,
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -403,6 +413,7 @@ mod tests {
             actor: actor(key),
             act: "set".into(),
             detail: "\u{1b}[2J".into(),
+            weakens: false,
         };
         let lost = Some(wire::Quantity { versions: 200, bytes: 1 });
         let hour = |last_ms| wire::Activity { actor: actor("THIEF"), last_ms, lost, ..Default::default() };
@@ -413,7 +424,7 @@ mod tests {
         };
         let alarm = Some(wire::MassDeletion { began_ms: 9_000, actor: actor("THIEF"), ..Default::default() });
         let ledger = wire::Ledger { tenant: "dijon".into(), alarm, ..Default::default() };
-        let report = Report::new(8_999, ledger, history, Vec::new());
+        let report = Report::new(8_999, 4_000_000, ledger, history, Vec::new());
         assert_eq!((report.earlier.len(), report.events.len()), (1, 1));
         let text = report.to_text();
         assert!(
@@ -437,9 +448,35 @@ mod tests {
         let history = wire::ListHistoryReply { activity: vec![hour], ..Default::default() };
         let alarm = Some(wire::MassDeletion { began_ms: 9_000, actor, ..Default::default() });
         let ledger = wire::Ledger { tenant: "dijon".into(), alarm, ..Default::default() };
-        let text = Report::new(8_999, ledger, history, Vec::new()).to_text();
+        let text = Report::new(8_999, 4_000_000, ledger, history, Vec::new()).to_text();
         assert!(
             text.contains("the locks of 3 versions") && text.contains("--as-of 1970-01-01T00:00:01.999Z"),
+            "{text}"
+        );
+    }
+
+    /// From level 5 on, a longer lock is no preparation, and the advice is to undo only the suspect's changes.
+    #[test]
+    fn only_weakenings_are_preparation() {
+        let actor = Some(wire::Actor { access_key: "THIEF".into(), ..Default::default() });
+        let extension =
+            wire::Activity { actor: actor.clone(), first_ms: 2_000, locks: 1, ..Default::default() };
+        let creation = wire::Event { time_ms: 1_000, actor: actor.clone(), ..Default::default() };
+        let history = wire::ListHistoryReply {
+            activity: vec![extension],
+            events: vec![creation],
+            ..Default::default()
+        };
+        let alarm = wire::MassDeletion { began_ms: 9_000, actor, has_worked: true, ..Default::default() };
+        let suspects = vec![alarm.clone()];
+        let ledger =
+            wire::Ledger { tenant: "dijon".into(), alarm: Some(alarm), suspects, ..Default::default() };
+        let text = Report::new(8_999, 10_000, ledger, history, Vec::new()).to_text();
+        assert!(!text.contains("earlier changes"), "{text}");
+        assert!(
+            text.contains(
+                "work: clusterctl tenant restore dijon --by THIEF --since 1970-01-01T00:00:08.999Z\n"
+            ),
             "{text}"
         );
     }

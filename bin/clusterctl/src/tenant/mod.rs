@@ -2,12 +2,18 @@
 
 mod alarm;
 mod busy;
+mod changes;
+mod doubts;
 pub(crate) mod erase;
+mod events;
+mod evidence;
 mod freeze;
 mod incident;
 mod limit;
 mod purge;
 pub(crate) mod restore;
+
+use std::process::ExitCode;
 
 use clap::Subcommand;
 use proto::wire::change_request::Change;
@@ -15,6 +21,7 @@ use proto::{TenantName, wire};
 use serde::Serialize;
 
 use crate::shared::approval::remove_empty;
+use crate::shared::arguments::parse_percent;
 use crate::shared::loss_limits;
 use crate::shared::output::{exact_time, note, size, table, time};
 use crate::shared::quota::{Limits, tell_quota};
@@ -55,7 +62,7 @@ pub(crate) enum Command {
         #[arg(value_name = "TENANT")]
         name: TenantName,
         /// A percentage, which may be above 100, or off.
-        #[arg(value_parser = alarm::parse_percent)]
+        #[arg(value_parser = parse_percent)]
         percent: Option<u32>,
     },
     /// Remove a tenant without buckets, or a tenant with all its buckets.
@@ -78,28 +85,32 @@ pub(crate) enum Command {
     Thaw(freeze::Tenants),
     /// Report the changes of a tenant's objects, settings, locks and keys since a time, and who made them.
     Incident(incident::Arguments),
-    /// Put a tenant's objects, versions, tags and settings back as they were at a time. Shows the plan, asks, and waits.
+    /// List the files and settings that an access key, a certificate or a member has changed.
+    Changes(changes::Arguments),
+    /// Put a tenant's objects, versions, tags and settings back as they were at a time, or undo the changes of some authors. Shows the plan, asks, and waits.
     Restore(restore::Arguments),
     /// Destroy a tenant's deleted versions before their grace period is over. Shows the plan, and asks.
     Purge(purge::Arguments),
 }
 
-pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Create { name } => create_tenant(session, &name).await,
-        Command::Quota { name, limits } => limit_tenant(session, &name, limits).await,
-        Command::Limit { name, limits, losses } => limit::run(session, &name, limits, losses).await,
-        Command::Alarm { name, percent } => alarm::run(session, &name, percent).await,
-        Command::Rm { name, deletion } => remove_tenant(session, &name, &deletion).await,
-        Command::Erase(arguments) => erase::run(session, &arguments).await,
-        Command::Ls => list_tenants(session).await,
-        Command::Busy(arguments) => busy::run(session, &arguments).await,
-        Command::Freeze(tenants) => freeze::freeze(session, &tenants).await,
-        Command::Thaw(tenants) => freeze::thaw(session, &tenants).await,
-        Command::Incident(arguments) => incident::run(session, &arguments).await,
-        Command::Restore(arguments) => restore::run(session, &arguments).await,
-        Command::Purge(arguments) => purge::run(session, &arguments).await,
+        Command::Create { name } => create_tenant(session, &name).await?,
+        Command::Quota { name, limits } => limit_tenant(session, &name, limits).await?,
+        Command::Limit { name, limits, losses } => limit::run(session, &name, limits, losses).await?,
+        Command::Alarm { name, percent } => alarm::run(session, &name, percent).await?,
+        Command::Rm { name, deletion } => remove_tenant(session, &name, &deletion).await?,
+        Command::Erase(arguments) => erase::run(session, &arguments).await?,
+        Command::Ls => list_tenants(session).await?,
+        Command::Busy(arguments) => busy::run(session, &arguments).await?,
+        Command::Freeze(tenants) => freeze::freeze(session, &tenants).await?,
+        Command::Thaw(tenants) => freeze::thaw(session, &tenants).await?,
+        Command::Incident(arguments) => incident::run(session, &arguments).await?,
+        Command::Changes(arguments) => changes::run(session, &arguments).await?,
+        Command::Restore(arguments) => return restore::run(session, &arguments).await,
+        Command::Purge(arguments) => purge::run(session, &arguments).await?,
     }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Creates a tenant. An existing tenant is not changed.

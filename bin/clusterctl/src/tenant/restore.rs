@@ -1,19 +1,27 @@
-//! `clusterctl tenant restore`: puts a tenant's objects and settings back as they were at a time.
+//! `clusterctl tenant restore`: puts a tenant's objects and settings back as they were at a time, or undoes the
+//! changes of some authors.
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
 
 use anyhow::bail;
 use clap::builder::NonEmptyStringValueParser;
 use client::Admin;
 use os::Host;
+use proto::limits::LOOK_BACK_MS;
 use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, TenantName, Timestamp, wire};
 use serde::Serialize;
 
-use super::incident::{LOOK_BACK_MS, earlier_changes};
+use super::doubts::{self, Doubts, FileJson};
+use super::events::preparations;
 use crate::shared::approval::{self, Request, RequestJson};
 use crate::shared::arguments::parse_time;
+use crate::shared::authors::Authors;
 use crate::shared::bucket_settings::{Difference, differences, rule_text};
+use crate::shared::exit::EXIT_IN_DOUBT;
 use crate::shared::exposure;
-use crate::shared::output::{SEE_RECOVERY, count, exact_time, labelled};
+use crate::shared::output::{SEE_RECOVERY, count, exact_time, labelled, note};
 use crate::shared::progress::spinner;
 use crate::shared::question::confirm_plan;
 use crate::shared::recipient::Recipient;
@@ -25,15 +33,32 @@ use crate::task::{self, TaskJson, watch};
 const EARLIER_MAX: usize = 5;
 /// The expiry rules that the plan names among those that have not changed.
 const RULES_MAX: usize = 10;
+/// The other authors whose undone work the plan names.
+const BYSTANDERS_MAX: usize = 10;
 
 #[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Exit status with --by: 8 if the restore has ended, and names files that somebody has to look at"
+)]
 pub(crate) struct Arguments {
     /// Name of the tenant.
     #[arg(value_name = "TENANT")]
     name: TenantName,
-    /// The time to return to, with its zone.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    /// The time to return to, with its zone. All later changes are undone, or with --by those of its authors.
+    #[arg(long, visible_alias = "since", value_name = "TIME", value_parser = parse_time)]
     as_of: Timestamp,
+    /// Undo only the changes of this access key, certificate or member, and keep all other work. May be repeated.
+    #[arg(long, value_name = "AUTHOR", conflicts_with = "into")]
+    by: Vec<String>,
+    /// With --by: also undo their earlier changes after this time that weakened protection, such as a new expiry rule.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "by")]
+    prepared_since: Option<Timestamp>,
+    /// With --by: also restore the files that others have changed on top of theirs. Those edits get a grace period.
+    #[arg(long, requires = "by")]
+    undo_edits: bool,
+    /// Name all files that are in doubt, and not only the first 20 of each kind.
+    #[arg(long)]
+    all_files: bool,
     /// Only this bucket. Default: all buckets, including deleted ones.
     #[arg(long)]
     bucket: Option<BucketName>,
@@ -43,7 +68,7 @@ pub(crate) struct Arguments {
     /// Only this key. The bucket then keeps its present settings.
     #[arg(long, requires = "bucket", conflicts_with = "prefix", value_parser = NonEmptyStringValueParser::new())]
     key: Option<String>,
-    /// Also delete the keys, versions and buckets that did not exist at that time. They get a grace period.
+    /// Also delete the keys, versions and buckets that did not exist at that time; with --by, only theirs. They get a grace period.
     #[arg(long)]
     remove_newer: bool,
     /// Copy the objects of that time into this new bucket, and leave the original unchanged.
@@ -68,7 +93,18 @@ pub(crate) struct Arguments {
 pub(crate) struct Plan {
     pub(crate) counts: wire::RestoreCounts,
     pub(crate) buckets: Vec<wire::BucketChange>,
+    files: Vec<wire::DoubtfulFile>,
     complete_from_ms: u64,
+}
+
+/// A plan with all that the operator has to know about it.
+struct Proposal {
+    restore: wire::Restore,
+    plan: Plan,
+    authors: Authors,
+    warnings: Vec<String>,
+    /// The files of each kind of doubt that the text names.
+    named_max: usize,
 }
 
 impl Plan {
@@ -90,6 +126,7 @@ impl Plan {
             progress = page.progress;
             plan.counts = progress.as_ref().and_then(|progress| progress.counts.clone()).unwrap_or_default();
             plan.buckets.extend(page.buckets);
+            plan.files.extend(page.files);
             plan.complete_from_ms = page.complete_from_ms;
             spinner.set_message(format!("planning: {} read", count(plan.counts.versions_read, "version")));
             if page.is_done {
@@ -99,8 +136,61 @@ impl Plan {
         spinner.finish_and_clear();
         Ok(plan)
     }
+}
 
-    fn to_json(&self, warnings: &[String]) -> PlanJson {
+impl Proposal {
+    /// A restore that has no locks to undo does not ask for that, so that it needs no second operator.
+    async fn read(
+        session: &Session,
+        admin: &Admin<Host>,
+        mut restore: wire::Restore,
+        named_max: usize,
+    ) -> anyhow::Result<Self> {
+        let plan = Plan::read(admin, &restore, usize::MAX).await?;
+        restore.unlocks &= plan.counts.unlocked > 0;
+        let mut history =
+            admin.history(&restore.tenant.parse()?, restore.as_of_ms.saturating_sub(LOOK_BACK_MS)).await?;
+        let authors = Authors::from(std::mem::take(&mut history.authors));
+        let mut warnings = warnings(session, &restore, &plan).await?;
+        if restore.into.is_empty() {
+            warnings.extend(warnings_of_history(&restore, &history, &authors));
+        }
+        Ok(Self { restore, plan, authors, warnings, named_max })
+    }
+
+    /// The advised commands may undo locks that this restore does not meet.
+    fn doubt_lines(&self) -> Vec<String> {
+        let restore = wire::Restore {
+            unlocks: self.restore.unlocks || self.plan.counts.locks_kept == 0,
+            ..self.restore.clone()
+        };
+        Doubts { restore: &restore, files: &self.plan.files, authors: &self.authors }.to_lines(self.named_max)
+    }
+
+    /// The exit status after the end of the task. A restore to a time does exactly as it is told, so it has no doubts of its own.
+    fn exit_status(&self) -> ExitCode {
+        if !self.restore.is_by_author() {
+            return ExitCode::SUCCESS;
+        }
+        let doubts = self.plan.counts.doubts();
+        if doubts > 0 {
+            note(&format!(
+                "clusterctl: the restore has ended, but somebody has to look at {}",
+                count(doubts, "file")
+            ));
+            return EXIT_IN_DOUBT.into();
+        }
+        if self.restore.as_of_ms < self.plan.complete_from_ms {
+            note(&format!(
+                "clusterctl: the restore has ended, but purged versions may be missing; {SEE_RECOVERY}"
+            ));
+            return EXIT_IN_DOUBT.into();
+        }
+        ExitCode::SUCCESS
+    }
+
+    fn to_json(&self) -> PlanJson {
+        let Self { restore, plan, authors, warnings, .. } = self;
         let setting = |Difference { setting, then, now }| SettingJson { setting, then, now };
         let bucket = |change: &wire::BucketChange| BucketJson {
             bucket: name_of(change).to_owned(),
@@ -109,16 +199,21 @@ impl Plan {
             settings: differences(change).into_iter().map(setting).collect(),
         };
         PlanJson {
-            counts: counts_json(&self.counts),
-            buckets: self.buckets.iter().map(bucket).collect(),
-            complete_from_ms: self.complete_from_ms,
-            warnings: warnings.to_vec(),
+            counts: counts_json(&plan.counts),
+            buckets: plan.buckets.iter().map(bucket).collect(),
+            files: Doubts { restore, files: &plan.files, authors }.to_json(),
+            complete_from_ms: plan.complete_from_ms,
+            warnings: warnings.clone(),
         }
     }
 
-    fn to_text(&self, restore: &wire::Restore, warnings: &[String]) -> String {
+    fn to_text(&self) -> String {
+        let Self { restore, plan, authors, warnings, .. } = self;
         let mut lines = vec![labelled("plan", &subject(restore))];
-        for change in &self.buckets {
+        for actor in &restore.authors {
+            lines.push(labelled("author", &authors.text_of(Some(actor))));
+        }
+        for change in &plan.buckets {
             let fate = match (&change.then, &change.now) {
                 (Some(_), Some(_)) if !restore.prefix.is_empty() => "keeps its present settings",
                 (Some(_), Some(_)) => "has other settings now",
@@ -132,7 +227,8 @@ impl Plan {
             let settings = change.then.iter().flat_map(|_| differences(change));
             lines.extend(settings.map(|difference| labelled("", &difference.to_string())));
         }
-        lines.extend(counts_text(restore, &self.counts));
+        lines.extend(counts_text(restore, &plan.counts));
+        lines.extend(self.doubt_lines());
         lines.extend(warnings.iter().map(|warning| labelled("warning", warning)));
         lines.join("\n")
     }
@@ -143,6 +239,7 @@ impl Plan {
 struct PlanJson {
     counts: CountsJson,
     buckets: Vec<BucketJson>,
+    files: Vec<FileJson>,
     complete_from_ms: u64,
     warnings: Vec<String>,
 }
@@ -165,31 +262,28 @@ struct SettingJson {
 }
 
 /// Shows the plan, asks, begins the task, and watches it. The same command finds its task again.
-pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let admin = session.admin().await?;
-    let name = |name: &Option<BucketName>| name.as_ref().map(ToString::to_string).unwrap_or_default();
-    let mut restore = wire::Restore {
-        tenant: arguments.name.to_string(),
-        bucket: name(&arguments.bucket),
-        as_of_ms: arguments.as_of.as_millis(),
-        removes_newer: arguments.remove_newer,
-        into: name(&arguments.into),
-        unlocks: !arguments.keep_locks,
-        keeps_buckets: false,
-        prefix: arguments.key.clone().or(arguments.prefix.clone()).unwrap_or_default().into(),
-        is_key: arguments.key.is_some(),
-    };
+    let restore = order_of(&admin, arguments).await?;
+    let named_max = if arguments.all_files { usize::MAX } else { doubts::NAMED_MAX };
     if let Some(task) = running(&admin, &restore).await? {
         session.say(&format!("task {} runs already", task.id));
-        return follow(session, &admin, task, None, !arguments.no_wait && !arguments.dry_run).await;
+        let waits = !arguments.no_wait && !arguments.dry_run;
+        follow(session, &admin, task, None, waits).await?;
+        if !waits || !restore.is_by_author() {
+            return Ok(ExitCode::SUCCESS);
+        }
+        // The first plan is gone, but another one finds the files that are still in doubt.
+        let rest = Proposal::read(session, &admin, restore, named_max).await?;
+        rest.doubt_lines().iter().for_each(|line| note(line));
+        return Ok(rest.exit_status());
     }
-    let plan = Plan::read(&admin, &restore, usize::MAX).await?;
-    restore.unlocks &= plan.counts.unlocked > 0;
-    let warnings = warnings(session, &admin, &restore, &plan).await?;
-    let (value, text) = (plan.to_json(&warnings), plan.to_text(&restore, &warnings));
+    let proposal = Proposal::read(session, &admin, restore, named_max).await?;
+    let restore = &proposal.restore;
+    let (value, text) = (proposal.to_json(), proposal.to_text());
     if arguments.dry_run {
         session.format.print(&DryRunJson { plan: value }, || text);
-        return Ok(());
+        return Ok(ExitCode::SUCCESS);
     }
     confirm_plan(session, arguments.yes, &text, "continue?")?;
     let change = Change::Restore(restore.clone());
@@ -205,13 +299,47 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
             session
                 .format
                 .print(&RequestedJson { plan: value, request: request.to_json() }, || request.to_text());
-            return request.outcome();
+            return request.outcome().map(|()| ExitCode::SUCCESS);
         }
         checked => checked?,
     }
-    let task = admin.begin_restore(&restore, &plan.counts).await?;
+    let task = admin.begin_restore(restore, &proposal.plan.counts).await?;
     session.say(&format!("task {} begins; it continues if this command is interrupted", task.id));
-    follow(session, &admin, task, Some(value), !arguments.no_wait).await
+    let task = follow(session, &admin, task, Some(value), !arguments.no_wait).await?;
+    if arguments.no_wait {
+        return Ok(ExitCode::SUCCESS);
+    }
+    // Clients may have changed further files since the plan, unless the tenant is frozen.
+    let edited = task.restored.and_then(|progress| progress.counts).map_or(0, |counts| counts.edited);
+    if edited > proposal.plan.counts.edited {
+        let rest = Proposal::read(session, &admin, restore.clone(), named_max).await?;
+        rest.doubt_lines().iter().for_each(|line| note(line));
+        note("clusterctl: the restore has ended, but others have changed files since its plan");
+        return Ok(EXIT_IN_DOUBT.into());
+    }
+    Ok(proposal.exit_status())
+}
+
+async fn order_of(admin: &Admin<Host>, arguments: &Arguments) -> anyhow::Result<wire::Restore> {
+    let name = |name: &Option<BucketName>| name.as_ref().map(ToString::to_string).unwrap_or_default();
+    let mut authors = Vec::new();
+    if !arguments.by.is_empty() {
+        authors = Authors::read(admin, &arguments.name).await?.called(&arguments.by)?;
+    }
+    Ok(wire::Restore {
+        tenant: arguments.name.to_string(),
+        bucket: name(&arguments.bucket),
+        as_of_ms: arguments.as_of.as_millis(),
+        removes_newer: arguments.remove_newer,
+        into: name(&arguments.into),
+        unlocks: !arguments.keep_locks,
+        keeps_buckets: false,
+        prefix: arguments.key.clone().or(arguments.prefix.clone()).unwrap_or_default().into(),
+        is_key: arguments.key.is_some(),
+        authors,
+        prepared_ms: arguments.prepared_since.map_or(0, Timestamp::as_millis),
+        undoes_edits: arguments.undo_edits,
+    })
 }
 
 /// The reply of a restore that needs a second operator.
@@ -230,8 +358,7 @@ struct DryRunJson {
 /// The plan of a requested restore as it is now, for the operator who approves it.
 pub(crate) async fn review(session: &Session, restore: &wire::Restore) -> anyhow::Result<String> {
     let admin = session.admin().await?;
-    let plan = Plan::read(&admin, restore, usize::MAX).await?;
-    Ok(plan.to_text(restore, &warnings(session, &admin, restore, &plan).await?))
+    Ok(Proposal::read(session, &admin, restore.clone(), doubts::NAMED_MAX).await?.to_text())
 }
 
 /// The task that does this restore already. It may have had no locks to undo.
@@ -256,12 +383,7 @@ async fn running(admin: &Admin<Host>, restore: &wire::Restore) -> anyhow::Result
     Ok(None)
 }
 
-async fn warnings(
-    session: &Session,
-    admin: &Admin<Host>,
-    restore: &wire::Restore,
-    plan: &Plan,
-) -> anyhow::Result<Vec<String>> {
+async fn warnings(session: &Session, restore: &wire::Restore, plan: &Plan) -> anyhow::Result<Vec<String>> {
     let name = &restore.tenant.parse()?;
     let recipient = Recipient::new(session, name).await?;
     let brings_versions = plan.counts.objects + plan.counts.older_versions > 0;
@@ -292,8 +414,18 @@ async fn warnings(
         }
         warnings.extend(lasting_rules(plan, &buckets));
     }
-    let mut history = admin.history(name, restore.as_of_ms.saturating_sub(LOOK_BACK_MS)).await?;
-    let ledger = history.status.take().and_then(|status| status.ledger).unwrap_or_default();
+    Ok(warnings)
+}
+
+/// The warnings about the alarm, about the preparation of the attack, and about honest work.
+fn warnings_of_history(
+    restore: &wire::Restore,
+    history: &wire::ListHistoryReply,
+    authors: &Authors,
+) -> Vec<String> {
+    let name = &restore.tenant;
+    let ledger = history.status.clone().and_then(|status| status.ledger).unwrap_or_default();
+    let mut warnings = Vec::new();
     if ledger.frozen.is_none() && restore.prefix.is_empty() {
         warnings.push(format!(
             "the tenant can still write, so later versioning and object lock stay on; first: clusterctl tenant freeze {name}"
@@ -304,9 +436,22 @@ async fn warnings(
             "the losses of the alarm began before that time: clusterctl tenant incident {name}"
         ));
     }
-    let earlier = earlier_changes(&ledger, &history, restore.as_of_ms);
-    for wire::Event { time_ms, actor, act, detail } in earlier.iter().rev().take(EARLIER_MAX) {
-        let (actor, time) = (actor.clone().unwrap_or_default(), exact_time(*time_ms));
+    for suspect in
+        ledger.suspects.iter().filter(|it| !restore.bucket.is_empty() && it.bucket != restore.bucket)
+    {
+        let lost = count(suspect.versions, "version");
+        warnings.push(format!(
+            "the suspicious loss of {lost} by {} is outside this bucket, and stays",
+            suspect.author()
+        ));
+    }
+    let mut earlier = preparations(&ledger, history, restore.as_of_ms);
+    earlier.retain(|event| {
+        let is_selected = restore.authors.iter().any(|actor| event.actor.as_ref() == Some(actor));
+        !(is_selected && (1..event.time_ms).contains(&restore.prepared_ms))
+    });
+    for wire::Event { time_ms, actor, act, detail, .. } in earlier.iter().rev().take(EARLIER_MAX) {
+        let (actor, time) = (authors.text_of(actor.as_ref()), exact_time(*time_ms));
         warnings.push(format!("this earlier change by {actor} is not undone: {time} {act} {detail}"));
     }
     if !earlier.is_empty() {
@@ -314,7 +459,41 @@ async fn warnings(
             "for all earlier changes, and the restore that undoes them: clusterctl tenant incident {name}"
         ));
     }
-    Ok(warnings)
+    if !restore.is_by_author() && restore.prefix.is_empty() {
+        warnings.extend(bystanders(restore, &ledger, &history.activity, authors));
+    }
+    warnings
+}
+
+/// The work that a restore to a time undoes although no alarm is about it.
+fn bystanders(
+    restore: &wire::Restore,
+    ledger: &wire::Ledger,
+    activity: &[wire::Activity],
+    authors: &Authors,
+) -> Vec<String> {
+    let Some(undo) = ledger.advised_undo() else { return Vec::new() };
+    let mut changes = BTreeMap::<(String, &str), u64>::new();
+    for hour in activity.iter().filter(|hour| hour.last_ms > restore.as_of_ms && !hour.bucket.is_empty()) {
+        let is_suspect = undo.authors.iter().any(|actor| hour.actor.as_ref() == Some(actor));
+        if !is_suspect && (restore.bucket.is_empty() || hour.bucket == restore.bucket) {
+            let versions = hour.put.unwrap_or_default().versions.max(hour.lost.unwrap_or_default().versions);
+            let others = hour.settings + hour.tags + hour.locks + hour.acls;
+            *changes.entry((authors.text_of(hour.actor.as_ref()), &hour.bucket)).or_default() +=
+                versions + others;
+        }
+    }
+    let mut lines = Vec::new();
+    for ((author, bucket), number) in changes.iter().take(BYSTANDERS_MAX) {
+        lines.push(format!(
+            "this also undoes up to {} by {author} in bucket {bucket}",
+            count(*number, "change")
+        ));
+    }
+    if !lines.is_empty() {
+        lines.push(format!("to keep the work of all but the suspects: {}", undo.command()));
+    }
+    lines
 }
 
 /// The buckets that are public after the restore, if it changes their settings or may change their objects.
@@ -369,7 +548,7 @@ async fn follow(
     task: wire::Task,
     plan: Option<PlanJson>,
     waits: bool,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<wire::Task> {
     let (id, task) = (task.id, if waits { watch(session, admin, task.id).await? } else { task });
     session.format.print(&BegunJson { plan, task: task::to_json(&task, None) }, || {
         if !waits {
@@ -386,10 +565,10 @@ async fn follow(
         }
         lines.join("\n")
     });
-    match task.restore.filter(|_| waits) {
-        Some(restore) => Recipient::new(session, &restore.tenant.parse()?).await?.check(&restore, true).await,
-        None => Ok(()),
+    if let Some(restore) = task.restore.as_ref().filter(|_| waits) {
+        Recipient::new(session, &restore.tenant.parse()?).await?.check(restore, true).await?;
     }
+    Ok(task)
 }
 
 /// The reply of a restore that has a task. A task that ran already has no plan.

@@ -1,5 +1,7 @@
 //! `vault follow` and `vault accept`: the settings of a vault.
 
+use std::collections::BTreeMap;
+
 use std::path::PathBuf;
 
 use ::vault::{SourceState, VaultState};
@@ -54,6 +56,9 @@ pub(crate) struct Accept {
     /// Raise the tenant's next alarm when it loses this many percent in a week; 0 for never. Default: unchanged, at first 10.
     #[arg(long, value_name = "PERCENT", conflicts_with = "source")]
     alarm_percent: Option<u32>,
+    /// Take over the ages of the routines that the tenant's buckets have now, so that their pruning raises no further alarm.
+    #[arg(long, conflicts_with = "source")]
+    routines: bool,
     /// After a take-over: destroy all recovery points of the tenant now, to make room. Its present objects stay.
     #[arg(long, conflicts_with = "source")]
     drop_history: bool,
@@ -182,7 +187,8 @@ pub(crate) async fn only_profile(cluster: &Cluster<Host>) -> anyhow::Result<Stri
 }
 
 pub(super) async fn accept(session: &Session, accept: &Accept) -> anyhow::Result<()> {
-    let VaultState { row: vault, heads, .. } = super::read_vault(&session.connect().await?, 0).await?;
+    let cluster = session.connect().await?;
+    let VaultState { row: vault, heads, .. } = super::read_vault(&cluster, 0).await?;
     let follow = vault.follow.unwrap_or_default();
     let keep = Period(follow.keep_ms).in_words();
     let change = if let Some(tenant) = &accept.name {
@@ -199,7 +205,26 @@ pub(super) async fn accept(session: &Session, accept: &Accept) -> anyhow::Result
                 "the points of {tenant} that were replaced more than {keep} ago will be destroyed at once"
             )
         });
+        // A hostile source could declare any routine. So the vault believes only those that its operators have seen here.
+        let mut pruned_after_ms = BTreeMap::new();
+        for (name, head) in
+            heads.iter().filter(|(name, _)| name.tenant == tenant.as_str() && name.is_bucket())
+        {
+            let Some(point) = head.recovery_point().filter(|_| accept.routines) else { continue };
+            let routine =
+                ::vault::bucket_settings(&cluster, name, point.number).await?.routine.unwrap_or_default();
+            if routine.pruned_after_ms != 0 {
+                let age = Period(routine.pruned_after_ms).in_words();
+                note(&format!("in {name}, the loss of versions older than {age} will raise no alarm"));
+                pruned_after_ms.insert(name.bucket.clone(), routine.pruned_after_ms);
+            }
+        }
+        ensure!(
+            !accept.routines || !pruned_after_ms.is_empty(),
+            "no bucket of {tenant} has a routine with an age in its newest point: declare one at the source with `clusterctl bucket routine`"
+        );
         Change::AcceptChanges(AcceptChanges {
+            pruned_after_ms,
             tenant: tenant.to_string(),
             alarm_percent: accept.alarm_percent,
             drops_history: accept.drop_history,

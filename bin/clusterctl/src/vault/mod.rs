@@ -27,7 +27,7 @@ use proto::{BucketName, Identity, OperatorName, printable};
 
 pub(crate) use self::follow::only_profile;
 pub(crate) use self::take_over::review as review_take_over;
-use crate::shared::output::{exact_time, note};
+use crate::shared::output::{count, exact_time, note};
 use crate::shared::session::Session;
 use crate::shared::{approval, progress};
 
@@ -157,9 +157,28 @@ async fn read_vault(cluster: &Cluster<Host>, as_of_ms: u64) -> anyhow::Result<Va
 
 /// A warning if a point of this time may have the work of an intruder.
 fn alarm_warning(vault: &VaultState, tenant: &str, completed_ms: u64) -> Option<String> {
-    let began = exact_time(*vault.alarms_ms.get(tenant).filter(|alarm_ms| **alarm_ms <= completed_ms)?);
+    let began_ms = *vault.alarms_ms.get(tenant)?;
+    let losses = vault
+        .mass_changes
+        .iter()
+        .find(|copy| copy.tenant == tenant)
+        .map_or(0, |copy| copy.losses_until(completed_ms));
+    let lost = count(losses, "version");
+    if completed_ms < began_ms {
+        let text = format!(
+            "warning: tenant {tenant} had lost up to {lost} in the days before its alarm, and this state lacks them, too"
+        );
+        return (losses > 0).then_some(text);
+    }
+    let left = if losses > 0 {
+        format!(", which leaves the suspicious loss of up to {lost} in place")
+    } else {
+        String::new()
+    };
     Some(format!(
-        "warning: tenant {tenant} has had an alarm since {began}, and this is a later state: choose an earlier one with --as-of"
+        "warning: tenant {tenant} has had an alarm since {}, and this is a later state{left}: choose an earlier one with --as-of {}",
+        exact_time(began_ms),
+        exact_time(began_ms.saturating_sub(1))
     ))
 }
 

@@ -457,6 +457,7 @@ async fn create_bucket(
         expiry: None,
         allows_public: None,
         policy: None,
+        routine: None,
     };
     target.ask(set).await?;
     if settings.allows_public {
@@ -466,10 +467,11 @@ async fn create_bucket(
     }
     if !settings.expiry.is_empty()
         || settings.quota.is_some()
+        || settings.routine.is_some()
         || settings.lock.is_some_and(|lock| lock != Default::default())
     {
         note(
-            "the new bucket lacks the expiry rules, the quota, and the default and longest retention of the point: set them again",
+            "the new bucket lacks the expiry rules, the quota, the routine, and the default and longest retention of the point: set them again",
         );
     }
     Ok(())

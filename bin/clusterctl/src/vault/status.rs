@@ -201,8 +201,9 @@ impl Report<'_> {
             self.complain(
                 "mass change",
                 &format!(
-                    "tenant {tenant} has lost many versions, noticed at {}",
-                    self.time(alarm.mass_change_ms)
+                    "tenant {tenant} has lost many versions, noticed at {}; they seem to have begun at {}",
+                    self.time(alarm.mass_change_ms),
+                    self.time(alarm.losses_began_ms())
                 ),
             );
         }
