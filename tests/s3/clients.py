@@ -49,8 +49,8 @@ class Usual(Client):
         files, bucket = {name: name.encode() for name in ["GLACIER", "DEEP_ARCHIVE", "STANDARD_IA"]}, f"s3://{self.bucket}"
         for name, data in files.items():
             self.put(name, data, StorageClass=name)
-        aws("cp", "--recursive", bucket, "copied")
-        aws("sync", bucket, "synced")
+        aws("cp", "--recursive", "--force-glacier-transfer", bucket, "copied")
+        aws("sync", "--force-glacier-transfer", bucket, "synced")
         aws("cp", f"{bucket}/GLACIER", "single/")
         self.assertEqual([self.read(folder) for folder in ["copied", "synced", "single"]], [files, files, {"GLACIER": b"GLACIER"}])
 

@@ -94,7 +94,7 @@ class Options(Case):
             self.assertEqual((found["StorageClass"], found["Restore"]), ("DEEP_ARCHIVE", 'ongoing-request="false"'))
         self.assertNotIn("Restore", self.s3.head_object(Bucket=self.bucket, Key="plain"))
         classes = lambda entries: [entry["StorageClass"] for entry in entries]
-        self.assertEqual(classes(self.s3.list_objects(Bucket=self.bucket)["Contents"]), ["GLACIER_IR", "STANDARD"])
+        self.assertEqual(classes(self.s3.list_objects(Bucket=self.bucket)["Contents"]), ["DEEP_ARCHIVE", "STANDARD"])
         self.assertEqual(classes(self.s3.list_object_versions(Bucket=self.bucket)["Versions"]), ["DEEP_ARCHIVE", "STANDARD"])
         for more in [{}, {"RestoreRequest": request}, {"RestoreRequest": request, "VersionId": version}, {"Key": "plain"}]:
             self.assertEqual(self.s3.restore_object(**{**place, **more})["ResponseMetadata"]["HTTPStatusCode"], 200, more)

@@ -1,7 +1,7 @@
 //! The storage classes that Amazon S3 keeps in an archive.
 //!
 //! Every object is readable at once here, whatever its class is. But clients obey the label: they skip an object of an archive class,
-//! or ask for its restore and wait. So the gateway tells them, in each form that they look at, that there is nothing to wait for.
+//! or ask for its restore and wait. So the gateway tells them that the object is restored already.
 
 use proto::wire::S3Facts;
 use s3::get::GetRequest;
@@ -9,7 +9,7 @@ use s3::{Code, Error};
 use s3s::dto;
 
 use super::fields::fields;
-use super::responses::{ok, storage_class};
+use super::responses::ok;
 use super::{ApiResult, Call};
 
 fn has_archive_class(facts: &S3Facts) -> bool {
@@ -19,12 +19,6 @@ fn has_archive_class(facts: &S3Facts) -> bool {
 /// The header `x-amz-restore` of a get or a head. It has no expiry date, because the object stays readable.
 pub(super) fn restore_header(facts: &S3Facts) -> Option<String> {
     has_archive_class(facts).then(|| r#"ongoing-request="false""#.to_owned())
-}
-
-/// The class in a listing of objects. `aws s3 cp --recursive` and `aws s3 sync` decide by this name alone, and skip even a restored
-/// object. So an archive class is listed as the one class of Glacier that needs no restore.
-pub(super) fn listed_class(facts: &S3Facts) -> String {
-    if has_archive_class(facts) { dto::StorageClass::GLACIER_IR.to_owned() } else { storage_class(facts) }
 }
 
 /// Changes nothing, and answers with the status 200, by which S3 says that the object is restored already.

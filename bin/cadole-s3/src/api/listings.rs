@@ -16,7 +16,7 @@ use s3s::xml::SerializeContent;
 use super::fields::fields;
 use super::requests::{self, invalid, optional};
 use super::responses::{self, count, document, owner, set_part_checksum, storage_class, with_document};
-use super::{ApiResult, Call, archive};
+use super::{ApiResult, Call};
 use crate::{text, xml};
 
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
@@ -94,7 +94,7 @@ impl Keys {
             e_tag: Some(responses::etag(etag::of(info, facts))),
             last_modified: Some(responses::time(info.modified)),
             size: Some(responses::number(info.size)),
-            storage_class: Some(archive::listed_class(facts).into()),
+            storage_class: Some(storage_class(facts).into()),
             owner: owner.cloned(),
             ..Default::default()
         }
