@@ -327,12 +327,12 @@ groups:
           command: "clusterctl group ls --problems"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#below_policy"
       - alert: CadoleMassDeletion
-        expr: "max by (code, id, place, actor, as_of) (cadole_problem{code=\"MASS_DELETION\"})"
+        expr: "max by (code, id, place, actor, as_of, bucket) (cadole_problem{code=\"MASS_DELETION\"})"
         for: 0s
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.place }}: A large part of an organisation’s files was deleted or replaced. This may be an attack. It began after {{ $labels.as_of }}, by {{ $labels.actor }}. To undo it: clusterctl tenant restore {{ $labels.id }} --as-of {{ $labels.as_of }}"
+          summary: "{{ $labels.place }}: A large part of an organisation’s files was deleted or replaced. This may be an attack. It seems to have begun after {{ $labels.as_of }}, by {{ $labels.actor }}{{ with $labels.bucket }}, in bucket {{ . }}{{ end }}. For the evidence, and the command that undoes it: clusterctl tenant incident {{ $labels.id }}"
           command: "clusterctl tenant freeze {{ $labels.id }}"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#mass_deletion"
       - alert: CadoleTenantFrozen

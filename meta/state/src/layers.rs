@@ -23,7 +23,7 @@ const LAYERS: [(&str, Option<&str>); 10] = [
 ];
 
 /// The features. Each may use those before it.
-const FEATURES: [&str; 16] = [
+const FEATURES: [&str; 17] = [
     "get",
     "list",
     "open_put",
@@ -35,6 +35,7 @@ const FEATURES: [&str; 16] = [
     "later_settings",
     "restore",
     "undelete",
+    "trace",
     "recode",
     "profile_changes",
     "keys",

@@ -32,7 +32,7 @@ impl Cluster {
         self.send(sender, Action::CommitObject(commit))
     }
 
-    fn ledger(&self) -> &wire::Ledger {
+    pub(super) fn ledger(&self) -> &wire::Ledger {
         self.state.ledger("t").unwrap()
     }
 

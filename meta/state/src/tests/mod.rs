@@ -3,6 +3,7 @@
 #[macro_use]
 pub(crate) mod cluster;
 
+mod alarms;
 mod allowances;
 pub(crate) mod bounds;
 mod charges;
@@ -26,6 +27,7 @@ mod recode;
 mod restores;
 mod revocations;
 mod sites;
+mod undo;
 mod uploads;
 mod versions;
 

@@ -15,7 +15,7 @@ use crate::tenants::list::list_buckets;
 type View = Vec<(wire::Bucket, Vec<wire::Object>)>;
 
 impl Cluster {
-    fn view(&self) -> View {
+    pub(super) fn view(&self) -> View {
         let kv = self.pending.over(&self.kv);
         let buckets = |name: &str| {
             list_buckets(&self.state, &kv, &message!(ListBuckets, tenant: "t", bucket: name)).unwrap().buckets
@@ -62,13 +62,24 @@ impl Cluster {
         assert_eq!(task.state(), TaskState::Done, "{task:?}");
         let counts = task.restored.clone().unwrap().counts.unwrap();
         if versions_max == 0 {
-            assert_eq!(plan.progress.unwrap().counts.as_ref(), Some(&counts));
+            // Only a plan reviews the evidence, and below level 5 a task does not count its copies.
+            let planned = plan.progress.unwrap().counts.unwrap();
+            let copies = if self.state.has_authors() { planned.copies } else { 0 };
+            let expected = wire::RestoreCounts {
+                copies,
+                losses_left: 0,
+                own_work: 0,
+                unknown_changes: 0,
+                without_author: 0,
+                ..planned
+            };
+            assert_eq!(counts, expected);
         }
         counts
     }
 
     /// A random change of a client. Many of them are refused.
-    fn change_something(&mut self, draws: &Stream) {
+    pub(super) fn change_something(&mut self, draws: &Stream) {
         let (id, bucket, key) = (
             self.command_id(),
             *draws.pick(&["b", "b", "c"]).unwrap(),
@@ -118,7 +129,7 @@ fn current(view: &View, name: &str) -> BTreeSet<(Bytes, u64)> {
     objects.map(|it| (it.key.clone(), it.size)).collect()
 }
 
-fn exactly(as_of_ms: u64) -> wire::Restore {
+pub(super) fn exactly(as_of_ms: u64) -> wire::Restore {
     message!(Restore, tenant: "t", as_of_ms: as_of_ms, removes_newer: true, unlocks: true)
 }
 

@@ -1,5 +1,7 @@
 //! Signed changes, signed clocks and deleted versions in the test cluster.
 
+use std::ops::Range;
+
 use proto::limits::DAY_MS;
 use proto::prost::Message;
 use state::features::{get, undelete};
@@ -133,6 +135,50 @@ impl Cluster {
             cluster.done(Action::AddAccessKey(message!(AddAccessKey, command_id: command_id, key: key)));
         }
         cluster
+    }
+
+    /// The same at level 5, with the further access key `OTHER` and the further bucket `c`.
+    pub(crate) fn with_authors() -> Self {
+        let mut cluster = Self::with_ledgers();
+        for level in [Level::HISTORIES, Level::AUTHORS] {
+            cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: level.number() }));
+        }
+        let grant = message!(Grant, rights: [i32::from(wire::Right::Read)]);
+        let key = message!(AccessKey, id: "OTHER", tenant: "t", sealed_secret: "secret", grants: [grant], description: "reception");
+        let command_id = cluster.command_id();
+        cluster.done(Action::AddAccessKey(message!(AddAccessKey, command_id: command_id, key: key)));
+        let create = cluster.bucket("c", "rs-2-1");
+        cluster.done(create);
+        cluster
+    }
+
+    /// Puts the files with these numbers, a millisecond apart. Their content is the name of the sender.
+    pub(crate) fn put_files(&mut self, sender: &str, bucket: &str, numbers: Range<u32>) {
+        for number in numbers {
+            self.now_ms += 1;
+            let commit = self.inline(&number.to_string(), sender.as_bytes());
+            let commit = wire::CommitObject { bucket: bucket.into(), ..commit };
+            assert_eq!(self.send(sender, Action::CommitObject(commit)), None, "file {number}");
+        }
+    }
+
+    /// Deletes the files with these numbers, a millisecond apart.
+    pub(crate) fn delete_files(&mut self, sender: &str, bucket: &str, numbers: Range<u32>) {
+        for number in numbers {
+            self.now_ms += 1;
+            let id = self.command_id();
+            let delete =
+                message!(DeleteObject, tenant: "t", bucket: bucket, key: number.to_string(), command_id: id);
+            assert_eq!(self.send(sender, Action::DeleteObject(delete)), None, "file {number}");
+        }
+    }
+
+    /// Changes the settings of bucket `b`, and returns the code of a refusal.
+    pub(crate) fn set_as(&mut self, sender: &str, set: wire::SetBucket) -> Option<ErrorCode> {
+        self.now_ms += 1;
+        let set =
+            wire::SetBucket { tenant: "t".into(), bucket: "b".into(), command_id: self.command_id(), ..set };
+        self.send(sender, Action::SetBucket(set))
     }
 
     /// Applies the action of an operator, or that of a gateway for an access key. Returns the code of its refusal.

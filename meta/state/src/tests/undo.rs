@@ -1,0 +1,174 @@
+//! A restore by author undoes the changes of its authors and nothing else, and its plan names the files that it leaves in doubt.
+
+use proto::limits::HOUR_MS;
+use proto::prost::Message;
+use simhost::Stream;
+use wire::{Doubt, VersionAct, Versioning};
+
+use super::cluster::protection::signature;
+use super::restores::exactly;
+use super::*;
+use crate::features::deletion;
+use crate::features::get::get_object;
+use crate::features::restore::plan_restore;
+use crate::features::trace::trace_versions;
+
+impl Cluster {
+    /// The senders whose bytes these files of bucket `b` have, or `-`.
+    fn contents(&self, numbers: std::ops::Range<u32>) -> String {
+        let mut contents = Vec::new();
+        for number in numbers {
+            let get = message!(GetObject, tenant: "t", bucket: "b", key: number.to_string());
+            contents.push(match get_object(&self.state, &self.pending.over(&self.kv), &get) {
+                Ok(reply) => String::from_utf8_lossy(&reply.inline).into_owned(),
+                Err(_) => "-".to_owned(),
+            });
+        }
+        contents.join(" ")
+    }
+
+    /// The files that the plan names.
+    fn doubts(&mut self, restore: &wire::Restore) -> Vec<wire::DoubtfulFile> {
+        self.pass(1);
+        let plan = message!(PlanRestore, restore: restore.clone());
+        plan_restore(&self.state, &self.pending.over(&self.kv), plan, Timestamp::ZERO).unwrap().files
+    }
+
+    fn enable_versioning(&mut self) {
+        let set = message!(SetBucket, versioning: i32::from(Versioning::Enabled));
+        assert_eq!(self.set_as("NIGHTLY", set), None);
+    }
+}
+
+fn key(id: &str) -> wire::Actor {
+    message!(Actor, access_key: id)
+}
+
+fn by_thief(since_ms: u64) -> wire::Restore {
+    wire::Restore { authors: vec![key("THIEF")], ..exactly(since_ms) }
+}
+
+fn names(files: &[wire::DoubtfulFile]) -> Vec<(&[u8], Doubt)> {
+    files.iter().map(|file| (&file.key[..], file.doubt())).collect()
+}
+
+/// Honest work before, between and after the intruder's changes stays. The operator decides on the file that was edited on top of his.
+#[test]
+fn honest_work_stays() {
+    for (is_versioned, versions_max) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
+        let mut cluster = Cluster::with_authors();
+        if is_versioned {
+            cluster.enable_versioning();
+        }
+        cluster.put_files("NIGHTLY", "b", 0..6);
+        let undo = by_thief(cluster.now_ms);
+        cluster.put_files("OTHER", "b", 0..1);
+        cluster.put_files("THIEF", "b", 0..3);
+        cluster.put_files("OTHER", "b", 2..3);
+        cluster.delete_files("THIEF", "b", 3..4);
+        cluster.delete_files("OTHER", "b", 4..5);
+        cluster.put_files("OTHER", "b", 5..7);
+        cluster.put_files("THIEF", "b", 7..8);
+        assert_eq!(names(&cluster.doubts(&undo)), [(&b"2"[..], Doubt::Edited)]);
+
+        cluster.restore_as(&undo, versions_max);
+        assert_eq!(cluster.contents(0..8), "OTHER NIGHTLY OTHER NIGHTLY - OTHER OTHER -");
+        assert_eq!(cluster.restore_as(&undo, versions_max).objects, 0, "a second run has nothing to do");
+        cluster.restore_as(&wire::Restore { undoes_edits: true, ..undo.clone() }, versions_max);
+        assert_eq!(cluster.contents(0..8), "OTHER NIGHTLY NIGHTLY NIGHTLY - OTHER OTHER -");
+        assert_eq!(cluster.doubts(&undo), []);
+    }
+}
+
+/// If nobody else has changed the tenant, the result is that of a restore to the same time. A step may end after any version.
+#[test]
+fn the_only_author_is_undone_completely() {
+    for seed in 0..200 {
+        let (mut cluster, draws, mut views) = (Cluster::with_authors(), Stream::new(seed), Vec::new());
+        for _ in 0..40 {
+            views.push((cluster.now_ms, cluster.view()));
+            cluster.pass(1);
+            cluster.change_something(&draws);
+            while let Some(clear) = deletion::deletions(&cluster.state).pop() {
+                cluster.done(Action::Clear(clear));
+            }
+        }
+        cluster.freeze(true);
+        let follower = cluster.replica();
+        let (time_ms, view) = draws.pick(&views).unwrap();
+        // The deletion of a bucket is a task, whose author is the holder of the certificate.
+        let wire::Holder { identity, serial } = signature("gateway/s3").unwrap().holder.unwrap();
+        let gateway = wire::Actor { identity, serial, ..Default::default() };
+        let mut undo = by_thief(*time_ms);
+        undo.authors.push(gateway);
+        cluster.restore_as(&undo, *draws.pick(&[0, 1, 3]).unwrap());
+        assert_eq!(&cluster.view(), view, "seed {seed}, since {time_ms}");
+        cluster.follows(&follower).unwrap();
+    }
+}
+
+/// A key with too few losses for an alarm of its own, and losses before the chosen time, are named. The wider restore undoes them.
+#[test]
+fn a_plan_names_the_losses_that_it_leaves() {
+    let mut cluster = Cluster::with_authors();
+    cluster.put_files("NIGHTLY", "b", 0..110);
+    cluster.pass(2 * HOUR_MS);
+    cluster.put_files("OTHER", "b", 0..2);
+    cluster.put_files("THIEF", "b", 2..3);
+    let undo = by_thief(cluster.now_ms);
+    cluster.put_files("THIEF", "b", 3..110);
+    let files = cluster.doubts(&undo);
+    let left = Vec::from_iter(names(&files).into_iter().filter(|(_, doubt)| *doubt == Doubt::LossLeft));
+    assert_eq!(Vec::from_iter(left.iter().map(|(name, _)| *name)), [b"0", b"1", b"2"]);
+
+    let authors = ["THIEF", "OTHER"].map(|id| message!(Author, actor: key(id)));
+    let wider = undo.widened(&files, &authors).unwrap();
+    assert!(cluster.doubts(&wider).iter().all(|file| file.doubt() != Doubt::LossLeft));
+    cluster.restore_as(&wider, 0);
+    assert_eq!(cluster.contents(0..110), ["NIGHTLY"; 110].join(" "));
+}
+
+/// Nobody knows who made a change before level 5, so it stays, and the plan says so.
+#[test]
+fn changes_without_an_author_are_named() {
+    let mut cluster = Cluster::with_ledgers();
+    cluster.put_files("NIGHTLY", "b", 0..2);
+    let undo = by_thief(cluster.now_ms);
+    cluster.delete_files("THIEF", "b", 0..1);
+    for level in [Level::HISTORIES, Level::AUTHORS] {
+        cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: level.number() }));
+    }
+    cluster.delete_files("THIEF", "b", 1..2);
+    assert_eq!(names(&cluster.doubts(&undo)), [(&b"0"[..], Doubt::UnknownChange)]);
+    cluster.restore_as(&undo, 0);
+    assert_eq!(cluster.contents(0..2), "- NIGHTLY");
+}
+
+/// The history of a file has each change with its author, and the description of the key.
+#[test]
+fn a_file_has_its_history() {
+    let mut cluster = Cluster::with_authors();
+    cluster.put_files("NIGHTLY", "b", 0..2);
+    let (id, tags) = (cluster.command_id(), wire::Tags { tags: [("a".into(), "b".into())].into() });
+    let tag = message!(SetObjectTags, tenant: "t", bucket: "b", key: "0", tags: tags, command_id: id);
+    assert_eq!(cluster.send("OTHER", Action::SetObjectTags(tag)), None);
+    cluster.delete_files("THIEF", "b", 0..1);
+
+    let trace = message!(TraceVersions, tenant: "t", bucket: "b", prefix: "0", is_key: true);
+    let reply = trace_versions(&cluster.state, &cluster.pending.over(&cluster.kv), &trace).unwrap();
+    let changes = reply.versions.iter().flat_map(|version| &version.changes);
+    let expected =
+        [(VersionAct::Removed, "THIEF"), (VersionAct::Tags, "OTHER"), (VersionAct::Added, "NIGHTLY")];
+    assert_eq!(
+        Vec::from_iter(changes.map(|change| (change.act(), change.author))),
+        expected.map(|(act, id)| (act, key(id).author_id()))
+    );
+    assert!(reply.authors.iter().any(|author| author.to_string() == "access key OTHER (\"reception\")"));
+}
+
+/// The longest name takes as many bytes in a version as any other.
+#[test]
+fn an_author_takes_ten_bytes() {
+    let row = wire::ObjectRow { author: key(&"K".repeat(128)).author_id(), ..Default::default() };
+    assert_eq!(row.encoded_len(), 10);
+}
