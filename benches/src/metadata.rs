@@ -16,7 +16,7 @@ use meta::leader::recode::{Recoder, Round};
 use meta::options::JobLimits;
 use meta::state::db::tables;
 use meta::state::features::open_put::{OpenOptions, Opened, open_put};
-use meta::state::features::{get, list};
+use meta::state::features::{get, list, restore};
 use meta::state::{MetaState, Pending};
 use os::kv::{OsKv, OsKvs};
 use placement::{DiskSpace, Fills};
@@ -41,14 +41,22 @@ pub struct State {
     pending: Pending,
     commands: usize,
     index: u64,
+    /// The author of the next commands.
+    caller: Option<wire::Holder>,
 }
 
 impl State {
     /// Creates the store in `dir`, and founds a cluster in it.
     pub async fn create(dir: PathBuf) -> anyhow::Result<Self> {
         let kv = OsKvs::new(Some(dir)).open("state", &tables::ALL).await?;
-        let mut state =
-            Self { state: MetaState::default(), kv, pending: Pending::new(), commands: 0, index: 0 };
+        let mut state = Self {
+            state: MetaState::default(),
+            kv,
+            pending: Pending::new(),
+            commands: 0,
+            index: 0,
+            caller: None,
+        };
         state.found()?;
         Ok(state)
     }
@@ -60,7 +68,12 @@ impl State {
     /// Applies a command. Its changes are written with those of the next commands.
     pub fn apply(&mut self, action: Action) -> anyhow::Result<Outcome> {
         self.index += 1;
-        let command = wire::Command { proposed_ms: NOW_MS, action: Some(action), ..Default::default() };
+        let command = wire::Command {
+            proposed_ms: NOW_MS,
+            caller: self.caller.clone(),
+            action: Some(action),
+            ..Default::default()
+        };
         let outcome = self.state.apply(&self.kv, self.index, command, &mut self.pending)?;
         self.commands += 1;
         if self.commands >= BATCH {
@@ -257,6 +270,41 @@ impl State {
             ..Default::default()
         }))?;
         Ok(())
+    }
+
+    /// Stores this many versions in a bucket, of which an intruder has put a third over honest ones. Returns the restore that undoes that.
+    pub fn attack(&mut self, bucket: &str, versions: u64) -> anyhow::Result<wire::Restore> {
+        let grace_ms = proto::limits::DAY_MS;
+        self.apply(Action::BeginProtection(wire::BeginProtection { grace_ms, ..Default::default() }))?;
+        let identity = format!("tenant/{TENANT}");
+        for (serial, objects) in [("owner", versions * 2 / 3), ("stolen", versions / 3)] {
+            self.caller = Some(wire::Holder { identity: identity.clone(), serial: serial.into() });
+            for number in 0..objects {
+                self.put(bucket, number)?;
+            }
+        }
+        self.write()?;
+        let intruder = wire::Actor { identity, serial: "stolen".into(), ..Default::default() };
+        Ok(wire::Restore {
+            tenant: TENANT.into(),
+            as_of_ms: NOW_MS - 1,
+            authors: vec![intruder],
+            ..Default::default()
+        })
+    }
+
+    /// Reads all pages of the plan of a restore, and returns its counts.
+    pub fn plan(&self, order: &wire::Restore) -> anyhow::Result<wire::RestoreCounts> {
+        let mut progress = None;
+        loop {
+            let ask = wire::PlanRestore { restore: Some(order.clone()), progress };
+            let page = restore::plan_restore(&self.state, &self.kv, ask, Timestamp::from_millis(NOW_MS))
+                .map_err(|error| anyhow::anyhow!("{error:?}"))?;
+            progress = page.progress;
+            if page.is_done {
+                return progress.and_then(|progress| progress.counts).context("a plan without counts");
+            }
+        }
     }
 
     /// Lists all pages of a bucket, and returns the number of objects.
