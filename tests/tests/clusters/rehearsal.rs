@@ -115,7 +115,8 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     assert!(plan.contains("is not undone"), "{plan}");
 
     let commands = runbook("protection.md", "A stolen access key", time);
-    assert!((1..=4).contains(&commands.len()), "{commands:?}");
+    let changing = commands.iter().filter(|command| !command.starts_with("tenant incident"));
+    assert!((1..=4).contains(&changing.count()), "{commands:?}");
     for command in commands {
         let said = cluster.run(&command.replace(EXAMPLE_KEY, text(&stolen["id"]))).ok();
         eprintln!("{command}\n{}{}", said.err, said.out);
@@ -124,6 +125,7 @@ async fn an_attack_is_noticed_stopped_and_undone() {
             said.err.contains("expiry resumes in dijon/share: \"town\"")
         );
     }
+    cluster.run(&format!("s3 key rm {}", text(&stolen["id"]))).ok();
     rehearsal.s3("monday", &own);
     assert!(cluster.problems().iter().all(|problem| problem["code"] != "MASS_DELETION"));
     writer.finish("the other tenant").await.check(&other, "after the attack").await;

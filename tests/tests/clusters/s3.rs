@@ -133,6 +133,12 @@ async fn more_programs_work() {
     unit_tests(&S3::start().await, &["clients.Nightly", "proxies.HaProxy"]);
 }
 
+/// An operator who types only the commands that the product prints undoes an attack with two keys, and keeps the honest work.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_intruder_is_undone_by_the_advice() {
+    unit_tests(&S3::start().await, &["intruders"]);
+}
+
 /// With their recipes, five programs prune in one tenant without an alarm, and an attack beside them is named at once.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "nightly: it runs pgBackRest, Litestream, the Docker registry, Delta Lake and restic for minutes"]

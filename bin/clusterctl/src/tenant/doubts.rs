@@ -1,5 +1,7 @@
 //! The files that a restore leaves in doubt, and what the operator can do about each kind.
 
+use std::collections::BTreeMap;
+
 use proto::text::quoted;
 use proto::wire::{self, Doubt, DoubtfulFile};
 use serde::Serialize;
@@ -56,7 +58,7 @@ impl Doubts<'_> {
             if files.is_empty() {
                 continue;
             }
-            let (finding, remedy) = self.explain(doubt, files.len() as u64);
+            let (finding, remedies) = self.explain(doubt, files.len() as u64);
             lines.push(labelled("doubt", &finding));
             for file in files.iter().take(named_max) {
                 let path = quoted([file.bucket.as_bytes(), b"/", &file.key].concat());
@@ -66,56 +68,69 @@ impl Doubts<'_> {
             if let Some(more @ 1..) = files.len().checked_sub(named_max) {
                 lines.push(labelled("", &format!("  and {more} more; --all-files lists all")));
             }
-            lines.push(labelled("", &remedy));
+            lines.extend(remedies.iter().map(|remedy| labelled("", remedy)));
         }
         lines
     }
 
-    fn explain(&self, doubt: Doubt, number: u64) -> (String, String) {
+    /// One command for each author of a suspicious loss. Some of them may be honest, and one command for all would undo their work.
+    fn wider_restores(&self) -> Vec<String> {
+        let mut by_author = BTreeMap::<u64, Vec<DoubtfulFile>>::new();
+        for file in self.files.iter().filter(|file| file.doubt() == Doubt::LossLeft) {
+            by_author.entry(file.author).or_default().push(file.clone());
+        }
+        let known = self.authors.all();
+        let mut lines = Vec::new();
+        for (author, files) in by_author {
+            let Some(wider) = self.restore.widened(&files, &known) else { continue };
+            lines.push(format!(
+                "if those by {} are the intruder's work: {}",
+                self.authors.text(author),
+                wider.command()
+            ));
+        }
+        lines
+    }
+
+    fn explain(&self, doubt: Doubt, number: u64) -> (String, Vec<String>) {
         let tenant = &self.restore.tenant;
+        let (files, versions) = (count(number, "file"), count(number, "version"));
         match doubt {
-            Doubt::LossLeft => {
-                let wider = self.restore.widened(self.files, &self.authors.all()).unwrap_or_default();
-                (
-                    format!(
-                        "the restore leaves the suspicious loss of {} in place:",
-                        count(number, "version")
-                    ),
-                    format!("if these are the intruder's work: {}", wider.command()),
-                )
-            }
+            Doubt::LossLeft => (
+                format!("the restore leaves the suspicious loss of {versions} in place:"),
+                self.wider_restores(),
+            ),
             Doubt::Edited => {
-                let undoing = wire::Restore { undoes_edits: true, ..self.restore.clone() };
+                let undoing = wire::Restore { undoes_edits: true, ..self.restore.clone() }.command();
                 (
                     format!(
-                        "others have changed {} on top of the undone changes, and their work stays:",
-                        count(number, "file")
+                        "others have changed {files} on top of the undone changes, and their work stays:"
                     ),
-                    format!(
-                        "to return to the state before the attack instead: {}; for one file, add --bucket BUCKET --key KEY",
-                        undoing.command()
-                    ),
+                    vec![
+                        format!("to return to the state before the attack instead: {undoing}"),
+                        "for one file, add --bucket BUCKET --key KEY".to_owned(),
+                    ],
                 )
             }
             Doubt::OwnWork => (
                 format!(
-                    "the author did such work before the attack, so the changes of {} may be those of its own program:",
-                    count(number, "file")
+                    "the author did such work before the attack, so the changes of {files} may be those of its own program:"
                 ),
-                format!(
+                vec![format!(
                     "let the program check its data; to see the versions of a file: clusterctl --tenant {tenant} object history BUCKET/KEY"
-                ),
+                )],
             ),
-            Doubt::UnknownChange | Doubt::Unspecified => (
-                format!(
-                    "{} changed after that time, but before changes had authors, so these changes stay:",
-                    count(number, "version")
-                ),
-                format!(
-                    "to undo the changes of all: clusterctl tenant restore {tenant} --as-of {}",
-                    exact_time(self.restore.as_of_ms)
-                ),
-            ),
+            Doubt::UnknownChange | Doubt::Unspecified => {
+                let time = exact_time(self.restore.as_of_ms);
+                (
+                    format!(
+                        "{versions} changed after that time, but before changes had authors, so these changes stay:"
+                    ),
+                    vec![format!(
+                        "to undo the changes of all: clusterctl tenant restore {tenant} --as-of {time}"
+                    )],
+                )
+            }
         }
     }
 }

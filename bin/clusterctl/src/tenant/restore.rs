@@ -1,7 +1,7 @@
 //! `clusterctl tenant restore`: puts a tenant's objects and settings back as they were at a time, or undoes the
 //! changes of some authors.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use anyhow::bail;
@@ -172,7 +172,8 @@ impl Proposal {
         if !self.restore.is_by_author() {
             return ExitCode::SUCCESS;
         }
-        let doubts = self.plan.counts.doubts();
+        let doubts =
+            BTreeSet::from_iter(self.plan.files.iter().map(|file| (&file.bucket, &file.key))).len() as u64;
         if doubts > 0 {
             note(&format!(
                 "clusterctl: the restore has ended, but somebody has to look at {}",
