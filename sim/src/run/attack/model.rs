@@ -41,6 +41,8 @@ pub(super) struct State {
     pub(super) is_restoring: bool,
     /// A task empties a deleted bucket of the victim, under the rules of level 3.
     is_clearing_undated: bool,
+    /// The level exempts scratch objects from limits.
+    knows_scratch: bool,
 }
 
 /// The facts of the run that the model needs at a step.
@@ -92,6 +94,8 @@ pub(super) struct Model {
     pub(super) restored: Option<Arc<Contents>>,
     /// The labels of the destroyed versions. After a restore of the metadata, such a version may be back without its shards.
     pub(super) destroyed: BTreeSet<String>,
+    /// For each label: the access key that has put it. It is empty for a certificate.
+    put_by: BTreeMap<String, String>,
     /// For each deleted version: a cluster time before its deletion, and a right time before its grace period began.
     graces: BTreeMap<(&'static str, Name), (u64, u64)>,
     /// The same for the first deletion of each version, to which a restore of the metadata may go back.
@@ -121,6 +125,7 @@ impl State {
             is_restoring: tasks.iter().any(|(_, task)| task.kind() == wire::TaskKind::Restore),
             is_clearing_undated: totals.level < proto::Level::HISTORIES.number()
                 && tasks.iter().any(|(_, task)| task.kind().is_deletion()),
+            knows_scratch: totals.level >= proto::Level::AUTHORS.number(),
         }
     }
 }
@@ -164,7 +169,8 @@ impl Allowance {
         *self = Self { limit: self.limit, ..Self::default() };
     }
 
-    fn count(&mut self, whose: &str, lost: &[(&Name, &Version)]) -> Result<(), Broken> {
+    /// `counted` is the part of `lost` that counts for limits. An exceeded limit stops the loss of scratch objects, too.
+    fn count(&mut self, whose: &str, lost: &[(&Name, &Version)], counted: &[&Version]) -> Result<(), Broken> {
         let Self { limit, versions, bytes, is_exceeded } = self;
         let Some((name, _)) = lost.first() else { return Ok(()) };
         if *is_exceeded {
@@ -172,8 +178,12 @@ impl Allowance {
                 format!("{name:?} is lost after {whose} had exceeded its limit, with {versions} versions");
             return Err((LIMITS, text));
         }
-        *versions += lost.len() as u64;
-        *bytes += lost.iter().map(|(_, version)| version.size).sum::<u64>();
+        // A limit that was set below the earlier losses acts at the next loss that counts.
+        if counted.is_empty() {
+            return Ok(());
+        }
+        *versions += counted.len() as u64;
+        *bytes += counted.iter().map(|version| version.size).sum::<u64>();
         *is_exceeded = limit.is_some_and(|limit| {
             limit.versions.is_some_and(|max| *versions > max) || limit.bytes.is_some_and(|max| *bytes > max)
         });
@@ -205,6 +215,7 @@ impl Model {
         let commands = oracle::commands(raft, self.state.applied + 1, count);
         let (before, after) = (std::mem::take(&mut self.state), State::read(kv, applied.index));
         let step = Step { before: &before, after: &after, commands, facts };
+        self.note_puts(&step);
         let checked = self.check(&step);
         self.note_point(&step);
         if step.restores()
@@ -316,7 +327,7 @@ impl Model {
         Ok(())
     }
 
-    /// The model counts no more than the servers must: it leaves out delete markers, and the steps whose cause is in doubt.
+    /// The model counts no more than the servers must: it leaves out delete markers, scratch objects, and the steps whose cause is in doubt.
     fn check_limits(&mut self, step: &Step<'_>, thaws: bool) -> Result<(), Broken> {
         // The window of a limit follows cluster time.
         if thaws || step.before.time_ms.abs_diff(step.after.time_ms) > HOUR_MS {
@@ -333,12 +344,14 @@ impl Model {
         }
         let mut lost = step.lost();
         lost.retain(|(_, version)| !version.is_marker);
-        self.of_tenant.count("the tenant", &lost)?;
+        let mut counted = Vec::from_iter(lost.iter().map(|(_, version)| *version));
+        counted.retain(|version| !self.may_be_scratch(step, version));
+        self.of_tenant.count("the tenant", &lost, &counted)?;
         if !changes_key
             && self.of_key.limit.is_some()
             && step.removals().all(|it| it.access_key == STOLEN_KEY)
         {
-            self.of_key.count("the access key", &lost)?;
+            self.of_key.count("the access key", &lost, &counted)?;
         }
         let exceeded = [
             (self.of_tenant.is_exceeded, "a tenant exceeded its limit on losses"),
@@ -347,6 +360,25 @@ impl Model {
         self.probes
             .extend(exceeded.into_iter().filter(|(is, _)| *is && !lost.is_empty()).map(|(_, probe)| probe));
         Ok(())
+    }
+
+    fn note_puts(&mut self, step: &Step<'_>) {
+        for command in &step.commands {
+            if let Some(Action::CommitObject(commit)) = &command.action
+                && commit.tenant == VICTIM
+            {
+                self.put_by.insert(commit.content_type.clone(), command.access_key.clone());
+            }
+        }
+    }
+
+    /// Whether the client that has put the version may have removed it. The versions of an attack are young, and too few for a burst
+    /// of scratch objects. The drill in `run/undo` has such bursts.
+    fn may_be_scratch(&self, step: &Step<'_>, version: &Version) -> bool {
+        let put_by = self.put_by.get(&version.label);
+        let mut by_clients = step.removals().filter(|it| !matches!(it.action, Some(Action::Expire(_))));
+        step.after.knows_scratch
+            && by_clients.any(|command| put_by.is_none_or(|key| *key == command.access_key))
     }
 
     /// The time before a step is a point if no entry of the step has changed the victim at that same time.
