@@ -9,6 +9,7 @@ pub(crate) mod bounds;
 mod charges;
 mod clocks;
 mod commands;
+mod disguises;
 mod edges;
 mod every_caller;
 mod garbage;

@@ -5,7 +5,7 @@
 
 use proto::BucketId;
 use proto::incident::Trail;
-use proto::limits::{DAY_MS, LOOK_BACK_MS};
+use proto::limits::{DAY_MS, LOOK_BACK_MS, SCRATCH_MS};
 use proto::wire::{self, Doubt, KeyUndo, PlanReview, WatchedAuthor};
 
 use super::{Step, raise};
@@ -62,12 +62,18 @@ pub(super) fn begin(state: &GuardLayer, tx: &Tx<'_>, restore: &wire::Restore) ->
 }
 
 /// The time from which the losses of an intruder's key are suspicious; 0 for never. He may have begun slowly, days before the alarm.
-/// But if the key loses versions every day, or an operator has explained its losses, the earlier ones are no evidence.
+/// If the key loses versions every day, only those of the last day are evidence. Losses that an operator has explained are none.
 fn suspicious_from(trail: &Trail, began_ms: u64, attacks_ms: Option<u64>) -> u64 {
-    let week_before_ms = began_ms.saturating_sub(LOOK_BACK_MS);
-    let first_losses = trail.hours_from(week_before_ms).map(|hour| hour.first_loss_ms).filter(|ms| *ms != 0);
     let is_habit = trail.usual_per_day(began_ms.saturating_sub(DAY_MS)) > 0;
-    first_losses.filter(|_| !is_habit).chain(attacks_ms).min().unwrap_or_default()
+    let from_ms = began_ms.saturating_sub(if is_habit { DAY_MS } else { LOOK_BACK_MS });
+    let first_losses = trail.hours_from(from_ms).map(|hour| hour.first_loss_ms).filter(|ms| *ms != 0);
+    first_losses.chain(attacks_ms.map(disguised_from)).min().unwrap_or_default()
+}
+
+/// An attack begins with its first loss that counts. The losses just before it may only have looked like scratch objects or like the
+/// routine, so they are suspicious from this time on.
+fn disguised_from(attacks_ms: u64) -> u64 {
+    attacks_ms.saturating_sub(SCRATCH_MS).max(1)
 }
 
 /// The walk has reached another key.
@@ -147,7 +153,7 @@ fn is_left_in_place(
         return Ok(false);
     }
     let bucket = state.bucket(&step.restore.tenant, &step.progress.bucket).ok();
-    if !is_during_attack(lost.time_ms) {
+    if watched.attacks_ms == 0 || lost.time_ms < disguised_from(watched.attacks_ms) {
         let routine = bucket.and_then(|bucket| bucket.routine).unwrap_or_default();
         let is_routine = lost.is_deletion && routine.prunes(lost.time_ms.saturating_sub(row.modified_ms));
         let is_scratch = row.author == lost.author && scratch::is_young(row.modified_ms, lost.time_ms);

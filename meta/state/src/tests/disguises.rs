@@ -1,0 +1,56 @@
+//! An attack and the ordinary work of programs mix in one tenant. The alarm and the restore have to tell them apart, or say so.
+
+use proto::limits::{DAY_MS, HOUR_MS};
+use wire::Doubt;
+
+use super::*;
+use crate::features::restore::plan_restore;
+
+impl Cluster {
+    /// Bucket `b` prunes after a day.
+    fn with_routine() -> Self {
+        let mut cluster = Self::with_authors();
+        let routine = message!(Routine, pruned_after_ms: DAY_MS);
+        assert_eq!(cluster.set_as("operator/alice", message!(SetBucket, routine: routine)), None);
+        cluster
+    }
+
+    /// The files that the plan of a restore names for this doubt.
+    fn named_for(&mut self, restore: wire::Restore, doubt: Doubt) -> Vec<Bytes> {
+        self.pass(1);
+        let plan = message!(PlanRestore, restore: restore);
+        let plan = plan_restore(&self.state, &self.pending.over(&self.kv), plan, Timestamp::ZERO).unwrap();
+        plan.files.into_iter().filter(|file| file.doubt() == doubt).map(|file| file.key).collect()
+    }
+}
+
+/// The first losses of an attack pass for the routine and for a scratch object, so it seems to begin later. The plan names them.
+#[test]
+fn a_plan_names_the_disguised_losses_before_an_attack() {
+    let mut cluster = Cluster::with_routine();
+    cluster.put_files("NIGHTLY", "b", 0..110);
+    cluster.pass(2 * DAY_MS);
+    cluster.put_files("NIGHTLY", "b", 200..201);
+    cluster.delete_files("NIGHTLY", "b", 0..1);
+    cluster.delete_files("NIGHTLY", "b", 200..201);
+    cluster.put_files("NIGHTLY", "b", 1..110);
+    let undo = cluster.ledger().advised_undo().unwrap();
+    assert_eq!(cluster.named_for(undo, Doubt::LossLeft), ["0", "200"]);
+}
+
+/// An attack with a key that loses versions every day begins within the usual level. The plan names the losses of that day.
+#[test]
+fn a_plan_names_the_last_day_of_a_busy_key() {
+    let mut cluster = Cluster::with_authors();
+    cluster.put_files("NIGHTLY", "b", 0..150);
+    for day in 0..7 {
+        cluster.pass(DAY_MS);
+        cluster.put_files("NIGHTLY", "b", 2 * day..2 * day + 2);
+    }
+    cluster.pass(DAY_MS);
+    cluster.delete_files("NIGHTLY", "b", 20..22);
+    cluster.pass(3 * HOUR_MS);
+    cluster.put_files("NIGHTLY", "b", 30..150);
+    let undo = cluster.ledger().advised_undo().unwrap();
+    assert_eq!(cluster.named_for(undo, Doubt::LossLeft), ["20", "21"]);
+}
