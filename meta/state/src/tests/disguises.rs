@@ -54,3 +54,24 @@ fn a_plan_names_the_last_day_of_a_busy_key() {
     let undo = cluster.ledger().advised_undo().unwrap();
     assert_eq!(cluster.named_for(undo, Doubt::LossLeft), ["20", "21"]);
 }
+
+/// A program prunes a version by its age, after an intruder has put another one on top. It stays pruned, and the plan names the file.
+#[test]
+fn a_pruned_version_stays_pruned() {
+    let mut cluster = Cluster::with_routine();
+    let versioning = i32::from(wire::Versioning::Enabled);
+    assert_eq!(cluster.set_as("NIGHTLY", message!(SetBucket, versioning: versioning)), None);
+    cluster.put_files("NIGHTLY", "b", 0..1);
+    let version = cluster.view()[0].1[0].version;
+    cluster.pass(2 * DAY_MS);
+    let authors = vec![message!(Actor, access_key: "THIEF")];
+    let undo = wire::Restore { authors, ..super::restores::exactly(cluster.now_ms) };
+    cluster.put_files("THIEF", "b", 0..1);
+    let id = cluster.command_id();
+    let prune = message!(DeleteObject, tenant: "t", bucket: "b", key: "0", version: version, command_id: id);
+    assert_eq!(cluster.send("NIGHTLY", Action::DeleteObject(prune)), None);
+
+    assert_eq!(cluster.named_for(undo.clone(), Doubt::Edited), ["0"]);
+    assert_eq!(cluster.restore_as(&undo, 0).objects, 0);
+    assert_eq!(cluster.restore_as(&wire::Restore { undoes_edits: true, ..undo }, 0).objects, 1);
+}

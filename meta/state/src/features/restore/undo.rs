@@ -103,7 +103,8 @@ fn undo_key(
                 if found.row.version < step.progress.version {
                     pass(state, tx, step, found)?;
                 }
-                decide(&mut undo, found, &share);
+                let is_pruned = undo.buried_ms != 0 && is_pruned_by_age(state, tx, step, found)?;
+                decide(&mut undo, found, &share, is_pruned);
             }
             undo.below = found.row.version;
         }
@@ -124,8 +125,19 @@ fn undo_key(
     }
 }
 
+/// Whether the routine of the bucket explains the deletion of a version, and no rule for older versions does.
+fn is_pruned_by_age(state: &GuardLayer, tx: &Tx<'_>, step: &Step<'_>, found: &Found) -> Result<bool> {
+    if !found.is_deleted() {
+        return Ok(false);
+    }
+    let bucket = state.bucket_state(tx, &step.restore.tenant, &step.progress.bucket)?;
+    let routine = bucket.row.and_then(|row| row.routine).unwrap_or_default();
+    let has_rule = bucket.settings.is_some_and(|it| it.expiry.iter().any(|rule| rule.older_after_ms != 0));
+    Ok(!has_rule && routine.prunes(departure_ms(&found.row).saturating_sub(found.row.modified_ms)))
+}
+
 /// Takes the next older version of the key into the decision.
-fn decide(undo: &mut KeyUndo, found: &Found, share: &Share) {
+fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     let row = &found.row;
     if found.table == t::OBJECTS {
         undo.current = row.version;
@@ -150,7 +162,12 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share) {
 
     // An honest rule or program may have deleted the version only because the authors had made it an older one.
     let was_buried = undo.wanted == 0 && undo.buried_ms != 0 && row.replaced_ms >= undo.buried_ms;
-    let is_taken = found.is_deleted() && (share.has_removed || was_buried);
+    // But a program that prunes by age would have deleted it anyway. That is an edit on top, which stays.
+    if was_buried && is_pruned && !share.has_removed && !row.is_marker {
+        undo.original = row.version;
+        note_edit(undo, row.deleted_by, departure_ms(row));
+    }
+    let is_taken = found.is_deleted() && (share.has_removed || (was_buried && !is_pruned));
     // A key has one `null` version at a time, so a later one of others has its place.
     let is_displaced = is_taken && !row.named && undo.edited_ms >= departure_ms(row);
     let survives = !found.is_deleted() || (is_taken && !is_displaced);
