@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError};
 use proto::incident::Trail;
-use proto::limits::{ALARM_VERSIONS_MIN, DAY_MS, HOUR_MS};
+use proto::limits::{ALARM_VERSIONS_MIN, DAY_MS, HOUR_MS, LOOK_BACK_MS};
 use proto::{BucketId, wire};
 
 use crate::db::error::Result;
@@ -14,7 +14,7 @@ use crate::db::tables as t;
 use crate::db::tally::{Loss, Tally, Way};
 use crate::db::tx::{Tx, decode};
 use crate::guards::GuardLayer;
-use crate::guards::alarm::{Counted, grow};
+use crate::guards::alarm::{ACCOMPLICE_VERSIONS_MIN, Counted, grow};
 use crate::guards::scratch::{self, Counting, YoungLoss};
 use crate::tenants::authors;
 
@@ -124,7 +124,7 @@ impl GuardLayer {
             let age_ms = tx.now.as_millis().saturating_sub(loss.modified_ms);
             if loss.way != Way::Replaced && routine.prunes(age_ms) {
                 row.routine.get_or_insert_default().add(lost);
-            } else if judging == Judging::AlarmAndLimits {
+            } else if judging == Judging::AlarmAndLimits && !is_work_of_intruder(tx, tenant, &name, loss)? {
                 counted.add(lost, loss.way);
                 keep_earliest(&mut row.first_loss_ms, first_ms);
             }
@@ -257,6 +257,24 @@ fn without_scratch(tx: &Tx<'_>, run: &mut Option<wire::ScratchRun>, loss: &Loss)
         Way::DeletedOlder if is_own_and_young => None,
         _ => Some(Counting { lost: wire::Quantity::version(loss.bytes), first_ms: now_ms }),
     }
+}
+
+/// Whether the lost version is probably an intruder's. Its author is another one, is new to the tenant, and has mostly destroyed
+/// versions of this bucket in the hour of that put.
+///
+/// Programs prune and replace their files by name, also after an intruder has overwritten them. If that counted, the programs would
+/// become suspects, and the advised restore would undo their work.
+fn is_work_of_intruder(tx: &Tx<'_>, tenant: &str, bucket: &str, loss: &Loss) -> Result<bool, StorageError> {
+    let is_recent = |time_ms: u64| tx.now.as_millis().saturating_sub(time_ms) < LOOK_BACK_MS;
+    if loss.put_by == loss.lost_by || !is_recent(loss.modified_ms) {
+        return Ok(false);
+    }
+    let author = authors::find(&tx.view(), tenant, loss.put_by)?;
+    let Some(newcomer) = author.filter(|author| is_recent(author.first_ms)) else { return Ok(false) };
+    let key = t::activity_key(tenant, loss.modified_ms / HOUR_MS, &newcomer.actor(), bucket);
+    let hour: wire::Activity = tx.row(t::ACTIVITY, &key)?.unwrap_or_default();
+    let destroyed = hour.unexplained().versions;
+    Ok(destroyed >= ACCOMPLICE_VERSIONS_MIN && destroyed >= hour.put.unwrap_or_default().versions / 2)
 }
 
 /// In a stored time, 0 stands for never.

@@ -27,7 +27,7 @@ use crate::tenants::authors;
 use crate::tenants::ledger::{self, first_hour};
 
 /// Beside the author with the most losses, another one is suspect with this many versions, if they are this share of the losses.
-const ACCOMPLICE_VERSIONS_MIN: u64 = 20;
+pub(super) const ACCOMPLICE_VERSIONS_MIN: u64 = 20;
 const ACCOMPLICE_PERCENT: u64 = 10;
 /// Reading the evidence counts as this much work of a command.
 const EVIDENCE_WORK: usize = 64;

@@ -24,6 +24,21 @@ impl Cluster {
     }
 }
 
+/// A program that prunes or replaces the files which an intruder has overwritten does not become a suspect.
+#[test]
+fn the_versions_of_an_intruder_are_no_loss() {
+    let mut cluster = Cluster::with_routine();
+    cluster.put_files("NIGHTLY", "b", 0..220);
+    cluster.pass(2 * DAY_MS);
+    cluster.put_files("THIEF", "b", 0..60);
+    cluster.delete_files("NIGHTLY", "b", 0..60);
+    assert_eq!(cluster.ledger().alarms(), []);
+
+    cluster.put_files("THIEF", "b", 60..220);
+    cluster.put_files("NIGHTLY", "b", 60..220);
+    assert_eq!(cluster.ledger().advised_undo().unwrap().authors, [message!(Actor, access_key: "THIEF")]);
+}
+
 /// The first losses of an attack pass for the routine and for a scratch object, so it seems to begin later. The plan names them.
 #[test]
 fn a_plan_names_the_disguised_losses_before_an_attack() {
