@@ -29,6 +29,8 @@ use crate::tenants::ledger::{self, first_hour};
 /// Beside the author with the most losses, another one is suspect with this many versions, if they are this share of the losses.
 pub(super) const ACCOMPLICE_VERSIONS_MIN: u64 = 20;
 const ACCOMPLICE_PERCENT: u64 = 10;
+/// An alarm names a bucket if that has this share of its author's lost versions.
+const MAIN_BUCKET_PERCENT: u64 = 75;
 /// Reading the evidence counts as this much work of a command.
 const EVIDENCE_WORK: usize = 64;
 
@@ -238,7 +240,7 @@ impl GuardLayer {
         let all = Cause::of(scattered, from_ms);
         let stored = self.ledger(tenant).map(|ledger| ledger::largest(&ledger.counted)).unwrap_or_default();
         if is_large(all.lost, stored, tenant_percent) {
-            causes.extend(all.standing_out(from_ms, now_ms));
+            causes.extend(all.standing_out(from_ms, now_ms).into_iter().map(|cause| cause.narrowed(from_ms)));
         }
         causes
     }
@@ -359,6 +361,20 @@ impl<'a> Cause<'a> {
             are_many && other.trails.iter().any(|trail| trail.is_unusual(from_ms, now_ms))
         });
         main.into_iter().chain(causes).collect()
+    }
+
+    /// Only the bucket with most of the losses, if there is one. A few ordinary losses in other buckets bring the sum of a small tenant
+    /// to its threshold first, and the alarm would then name no bucket.
+    fn narrowed(self, from_ms: u64) -> Self {
+        let has_most = |trail: &&&Trail| {
+            let own = trail.unexplained(from_ms).versions;
+            own.saturating_mul(100) >= self.lost.versions.saturating_mul(MAIN_BUCKET_PERCENT)
+        };
+        // Few versions have reached the threshold by their bytes, so their number says nothing.
+        match self.trails.iter().find(has_most) {
+            Some(trail) if self.lost.bytes < ALARM_BYTES_MIN => Self::of(vec![trail], from_ms),
+            _ => self,
+        }
     }
 
     /// The alarm for these losses. `all` has the author's trails in the other buckets, too, where its attack may have begun.

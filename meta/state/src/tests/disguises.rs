@@ -24,6 +24,19 @@ impl Cluster {
     }
 }
 
+/// A few losses in another bucket bring the tenant to its threshold first. The alarm still names the attacked bucket.
+#[test]
+fn an_alarm_names_the_bucket_with_most_losses() {
+    let mut cluster = Cluster::with_authors();
+    cluster.put_files("NIGHTLY", "b", 0..150);
+    cluster.put_files("NIGHTLY", "c", 0..5);
+    cluster.pass(2 * HOUR_MS);
+    cluster.put_files("NIGHTLY", "c", 0..5);
+    cluster.put_files("NIGHTLY", "b", 0..150);
+    let suspects = &cluster.ledger().suspects;
+    assert_eq!(Vec::from_iter(suspects.iter().map(|it| (&it.bucket[..], it.versions))), [("b", 150)]);
+}
+
 /// A program that prunes or replaces the files which an intruder has overwritten does not become a suspect.
 #[test]
 fn the_versions_of_an_intruder_are_no_loss() {
