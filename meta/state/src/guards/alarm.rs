@@ -322,6 +322,16 @@ impl GuardLayer {
     }
 }
 
+/// The first removal in an hour with routine losses, if the author did not work before `from_ms`. An intruder's first deletions may
+/// meet only old versions, but a key that has never worked has no routine.
+fn first_pruning_of_newcomer(own: &[&Trail], from_ms: u64) -> Option<u64> {
+    if own.iter().any(|trail| trail.has_put(from_ms) || trail.has_removed(from_ms)) {
+        return None;
+    }
+    let hours = own.iter().flat_map(|trail| trail.hours_from(from_ms));
+    hours.filter(|hour| hour.routine.is_some()).map(|hour| hour.first_removal_ms).min()
+}
+
 /// One alarm for all suspects: their earliest time, the actor with the most lost versions, and all their losses.
 fn sum_of(suspects: &[MassDeletion]) -> Option<MassDeletion> {
     let main = suspects.iter().max_by_key(|suspect| suspect.versions)?;
@@ -383,6 +393,7 @@ impl<'a> Cause<'a> {
         let own = Vec::from_iter(all.iter().filter(|trail| trail.actor() == actor));
         let unusual = own.iter().filter(|trail| trail.is_unusual(from_ms, now_ms));
         let beginnings = self.trails.iter().chain(unusual).filter_map(|trail| trail.began_ms(from_ms));
+        let beginnings = beginnings.chain(first_pruning_of_newcomer(&own, from_ms));
         // Routine losses have no beginning, but may exceed a limit.
         let first_removal =
             self.trails.iter().flat_map(|trail| trail.hours_from(from_ms)).map(|hour| hour.first_removal_ms);

@@ -103,3 +103,16 @@ fn a_pruned_version_stays_pruned() {
     assert_eq!(cluster.restore_as(&undo, 0).objects, 0);
     assert_eq!(cluster.restore_as(&wire::Restore { undoes_edits: true, ..undo }, 0).objects, 1);
 }
+
+/// A key that has never worked deletes old versions first. They pass for the routine, and still belong to its attack.
+#[test]
+fn an_unused_key_has_no_routine() {
+    let mut cluster = Cluster::with_routine();
+    cluster.put_files("NIGHTLY", "b", 0..110);
+    cluster.pass(2 * DAY_MS);
+    let before_ms = cluster.now_ms;
+    cluster.delete_files("THIEF", "b", 0..5);
+    cluster.pass(3 * HOUR_MS);
+    cluster.put_files("THIEF", "b", 5..110);
+    assert_eq!(cluster.ledger().advised_ms(), Some(before_ms));
+}
