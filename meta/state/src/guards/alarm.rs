@@ -94,6 +94,14 @@ pub(super) fn share(own: Quantity, all: Quantity) -> u128 {
     part(own.versions, all.versions) + part(own.bytes, all.bytes)
 }
 
+/// An author's losses in the measures by which all losses are many. If many small files are lost, a few bytes make nobody the cause.
+fn weighty_part(own: Quantity, all: Quantity) -> Quantity {
+    Quantity {
+        versions: if all.versions >= ALARM_VERSIONS_MIN { own.versions } else { 0 },
+        bytes: if all.bytes >= ALARM_BYTES_MIN { own.bytes } else { 0 },
+    }
+}
+
 fn add_to_sum(
     hours: &mut Vec<wire::LossHour>,
     now: Timestamp,
@@ -361,7 +369,7 @@ impl<'a> Cause<'a> {
             by_author.entry(trail.actor().to_string()).or_default().push(trail);
         }
         let mut causes = Vec::from_iter(by_author.into_values().map(|trails| Self::of(trails, from_ms)));
-        causes.sort_by_key(|cause| share(cause.lost, self.lost));
+        causes.sort_by_key(|cause| share(weighty_part(cause.lost, self.lost), self.lost));
         let main = causes.pop();
         causes.retain(|other| {
             let is_a_share =

@@ -116,3 +116,18 @@ fn an_unused_key_has_no_routine() {
     cluster.put_files("THIEF", "b", 5..110);
     assert_eq!(cluster.ledger().advised_ms(), Some(before_ms));
 }
+
+/// Many small files have raised the alarm, so the author of one larger loss is not its cause.
+#[test]
+fn a_few_bytes_make_no_suspect() {
+    let mut cluster = Cluster::with_authors();
+    let larger = cluster.inline("200", &[7; 4_000]);
+    assert_eq!(cluster.send("NIGHTLY", Action::CommitObject(larger)), None);
+    cluster.put_files("NIGHTLY", "b", 0..100);
+    cluster.pass(2 * HOUR_MS);
+    cluster.delete_files("NIGHTLY", "b", 200..201);
+    cluster.delete_files("OTHER", "b", 0..40);
+    cluster.delete_files("THIEF", "b", 40..100);
+    let authors = cluster.ledger().advised_undo().unwrap().authors;
+    assert_eq!(Vec::from_iter(authors.iter().map(|it| &it.access_key[..])), ["THIEF", "OTHER"]);
+}
