@@ -155,6 +155,18 @@ pub const TABLE: &[Checker] = &[
         "run/attack/model.rs",
     ),
     checker(
+        attack::ALARM,
+        "honest work raises no alarm; an attack above the threshold is named with its bucket and its key; its beginning never moves later",
+        "operators act only on an alarm that they can trust",
+        "run/undo/oracle.rs",
+    ),
+    checker(
+        attack::ADVICE,
+        "after the advised restore, each damaged file is back and each honest change is kept, or the command has named the file and has not ended with 0",
+        "an operator knows only what the product says",
+        "run/undo/oracle.rs",
+    ),
+    checker(
         vault::EXACT,
         "each recovery point of an honest source has the rows and bytes of one state of that source, and a restore brings its objects back",
         "a mixture of two states may be useless",

@@ -85,6 +85,7 @@ fn perform(fault: &Fault<'_>) -> Outcome {
         | FaultClass::Prove
         | FaultClass::Recode
         | FaultClass::Greedy
+        | FaultClass::UndoDrill
         | FaultClass::Reports => Outcome::Nobody,
         FaultClass::AllClocksJump => clocks::jump_all(fault),
         FaultClass::MetaRestore => restores::restore(fault),

@@ -107,6 +107,18 @@ pub(super) fn newer_versions_stay(_: &mut BugState, call: &mut Call) -> bool {
     std::mem::take(&mut restore.removes_newer)
 }
 
+pub(super) fn second_suspect_spared(_: &mut BugState, call: &mut Call) -> bool {
+    let Call::BeginRestore(wire::BeginRestore { restore: Some(restore), .. }) = call else { return false };
+    restore.authors.len() > 1 && restore.authors.pop().is_some()
+}
+
+pub(super) fn edited_files_unnamed(_: &mut BugState, _: &Call, reply: &mut Reply) -> bool {
+    let Reply::PlanRestore(plan) = reply else { return false };
+    let count = plan.files.len();
+    plan.files.retain(|file| file.doubt() != wire::Doubt::Edited);
+    plan.files.len() < count
+}
+
 pub(super) fn jumps_end_protection(_: &mut BugState, call: &mut Call) -> bool {
     let Call::RaftAppend(append) = call else { return false };
     for entry in &mut append.entries {

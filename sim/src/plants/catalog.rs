@@ -30,6 +30,8 @@ const DELETING_LIAR: &str = "small,lying-meta,lie=deletions,healing-s=90";
 const GUESTS: &str = "small,storm-only,metas=1,pause-ms=10000,storm-s=90";
 /// Operators restore a tenant again and again.
 const RESTORES: &str = "small,ransomware,order=restore,grace-s=604800";
+/// An intruder has several keys, and a clerk edits on top of his changes.
+const UNDO_DRILL: &str = "small,undo-drill,tangled,storm-s=1";
 /// All clocks jump while deleted versions are in their grace period.
 const WRONG_CLOCKS: &str = "small,ransomware,all-clocks-jump=1000,transfer-leader=1000,grace-s=100000,order=thaw,intruder-ms=2000,storm-s=45";
 /// A vault copies a site, takes over, and fails back.
@@ -442,6 +444,18 @@ pub const ALL: &[Plant] = &[
         "a restore keeps the newer versions that it should remove",
         Mechanism::Request(attack::newer_versions_stay),
         RESTORES,
+    ),
+    plant(
+        "second-suspect-spared",
+        "a restore by several authors leaves out the last one",
+        Mechanism::Request(attack::second_suspect_spared),
+        UNDO_DRILL,
+    ),
+    plant(
+        "edited-files-unnamed",
+        "a plan does not name the files that others have edited on top of an intruder",
+        Mechanism::Reply(attack::edited_files_unnamed),
+        UNDO_DRILL,
     ),
     plant(
         "jumps-end-protection",

@@ -12,7 +12,7 @@
 //! 8. The metadata is lost, and operators restore a backup, salvage the later objects, and get the vault's copies. Or the vault takes
 //!    over, and fails back.
 //!
-//! A run with a lying metadata server has other phases: see `byzantine`.
+//! A run with a lying metadata server has other phases: see `byzantine`. So has the drill in `undo`.
 
 mod attack;
 mod byzantine;
@@ -23,6 +23,7 @@ mod recode;
 pub mod rehearsal;
 mod salvage;
 pub mod speed;
+mod undo;
 mod vault;
 
 use std::sync::Arc;
@@ -83,7 +84,11 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
     } else {
         tap::install(&cluster);
         plants::install(&cluster, options.plant.as_deref());
-        world.run(RUN_LIMIT, phases(&cluster, options))
+        if cluster.plan.has(FaultClass::UndoDrill) {
+            world.run(RUN_LIMIT, undo::run(&cluster, options))
+        } else {
+            world.run(RUN_LIMIT, phases(&cluster, options))
+        }
     };
     judge_end(&cluster, ended);
     let report = report(&cluster, options);
@@ -113,13 +118,14 @@ pub fn journeys(options: &RunOptions, numbers: std::ops::Range<u64>, story: simh
 
 /// The plan of the seed, changed by the options.
 pub fn plan_of(options: &RunOptions) -> Plan {
-    use FaultClass::{Gateway, Import, LyingMeta, Ransomware, Salvage, Vault};
+    use FaultClass::{Gateway, Import, LyingMeta, Ransomware, Salvage, UndoDrill, Vault};
     let mut plan = Plan::draw(options.seed, options.beyond);
     let recipe = options.chosen_recipe();
     let mut wanted = options.with.clone();
     if plan.beyond {
-        plan.faults
-            .retain(|class, _| ![LyingMeta, Ransomware, Vault, Gateway, Salvage, Import].contains(class));
+        plan.faults.retain(|class, _| {
+            ![LyingMeta, Ransomware, UndoDrill, Vault, Gateway, Salvage, Import].contains(class)
+        });
     }
     if let Some(recipe) = &recipe {
         recipe.prepare(&mut plan);
@@ -132,11 +138,13 @@ pub fn plan_of(options: &RunOptions) -> Plan {
     wanted.extend(recipe.iter().flat_map(Recipe::classes));
     plan.faults.retain(|class, _| !options.without.contains(class));
     plan.resolve_conflicts(&wanted);
-    plan.beyond &= ![Ransomware, Vault, Salvage, Import].iter().any(|feature| plan.has(*feature));
+    plan.beyond &= ![Ransomware, UndoDrill, Vault, Salvage, Import].iter().any(|feature| plan.has(*feature));
     let draws = Stream::new(plan.seed).fork("features");
     let is_alone = recipe.is_some() || plan.faults.keys().any(|class| class.rewinds());
     if plan.has(LyingMeta) {
         byzantine::adapt(&mut plan);
+    } else if plan.has(UndoDrill) {
+        undo::isolate(&mut plan);
     } else if plan.has(Vault) && is_alone {
         vault::isolate(&mut plan);
     } else if plan.has(Ransomware) && (is_alone || wanted.is_empty() && draws.chance(ATTACK_ALONE_PPM)) {

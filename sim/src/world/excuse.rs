@@ -54,6 +54,8 @@ excuses! {
     PurgedEarly = "purged-early",
     /// No restore goes back to a time at which a task of level 3 was emptying a deleted bucket.
     UndatedDeletion = "undated-deletion",
+    /// An intruder has destroyed a file in a way that passes for a scratch object or for the routine, and no command has named it.
+    DisguisedLoss = "disguised-loss",
     /// A lying server has removed the other voters, and operators do not recover the cluster.
     VotersRemoved = "voters-removed",
     /// The main site is below the newest level, so it cannot follow the site that has taken over.

@@ -179,6 +179,8 @@ classes! {
     Recode = "recode",
     /// A tenant keeps many requests in flight, some of them over a slow link.
     Greedy = "greedy",
+    /// An operator undoes an attack by the product's advice alone. The run then has the phases of `run/undo`.
+    UndoDrill = "undo-drill",
 }
 
 impl FaultClass {
@@ -236,6 +238,7 @@ impl FaultClass {
                     | Recode
             ),
             AllClocksJump | MetaRestore => other.only_interrupts() || other.rewinds() || other == Ransomware,
+            UndoDrill => other.only_interrupts() || other == UndoDrill,
             // The model of a vault compares the times in its reports with the clocks of the servers.
             Vault => !matches!(other, ClockJump | ClockDrift),
             // No sealing key opens the invented keys of the guests, so a rotation would refuse to retire a key.

@@ -34,6 +34,8 @@ pub struct Focus {
     pub(crate) intruder_pause_ms_max: Option<u64>,
     /// The number of versions to which operators limit losses during an attack.
     pub(crate) loss_limit: Option<u64>,
+    /// The intruder of a drill has several keys, and the clerk edits on top of his changes.
+    pub(crate) is_tangled: bool,
 }
 
 /// A lie of a compromised metadata server.

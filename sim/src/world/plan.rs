@@ -335,10 +335,11 @@ impl Plan {
 
     /// Leaves out the features and classes that cannot meet a `wanted` or a rarer one.
     pub(crate) fn resolve_conflicts(&mut self, wanted: &[FaultClass]) {
-        use FaultClass::{AllClocksJump, LyingMeta, MetaRestore, Rotation, Vault};
+        use FaultClass::{AllClocksJump, LyingMeta, MetaRestore, Rotation, UndoDrill, Vault};
         let mut kept = Vec::from_iter(wanted.iter().copied().filter(|class| self.has(*class)));
-        for class in
-            [LyingMeta, AllClocksJump, MetaRestore, Vault, Rotation].into_iter().chain(FaultClass::ALL)
+        for class in [UndoDrill, LyingMeta, AllClocksJump, MetaRestore, Vault, Rotation]
+            .into_iter()
+            .chain(FaultClass::ALL)
         {
             if self.has(class)
                 && class.needs().is_none_or(|needed| self.has(needed))
@@ -569,6 +570,7 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
             if class.is_mild() { (share.max(MILD_SHARE_PPM), pace / 2) } else { (share, pace) };
         let share = if class.is_by_operator() { share.max(OPERATOR_SHARE_PPM) } else { share };
         let share = match class {
+            FaultClass::UndoDrill => 60_000,
             FaultClass::LyingMeta => 100_000,
             FaultClass::Ransomware | FaultClass::Greedy => 350_000,
             FaultClass::AllClocksJump | FaultClass::MetaRestore => 200_000,

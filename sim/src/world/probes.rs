@@ -235,6 +235,15 @@ pub const ALL: &[(&str, &str)] = &[
     ("a restored tenant was compared with its past", "the checker of restores had something to do"),
     ("operators set cluster time back", "it had not returned with the clocks"),
     ("a cluster worked by the right time again", "after a jump of all clocks"),
+    ("an attack stayed below the threshold", "so the operator of a drill had no advice to follow"),
+    ("an advised restore ended with 0", "it named no file"),
+    ("an advised restore had doubts", "it named files, and did not end with 0"),
+    ("an operator widened a restore", "as its plan had offered"),
+    ("a damaged file came back", "and no command named it"),
+    ("a damaged file came back, and was named", "mostly as the possible work of its own program"),
+    ("a damaged file was only named", "the advised restore did not bring it back"),
+    ("an honest change was undone, and named", "it was made with a key that the restore undid"),
+    ("a sound file was named", "although the intruder had not damaged it"),
 ];
 
 /// The rare situation that a log message indicates.

@@ -27,6 +27,7 @@ mod seeds;
 mod seeks;
 mod silence;
 mod small;
+mod undo;
 mod uploads;
 mod volumes;
 

@@ -6,7 +6,7 @@ use sim::world::verdict::{Kind, Report};
 use simhost::TraceOutput;
 
 fn run_seed(seed: u64, plant: Option<&str>) -> Report {
-    let without = vec![FaultClass::LyingMeta, FaultClass::Ransomware];
+    let without = vec![FaultClass::LyingMeta, FaultClass::Ransomware, FaultClass::UndoDrill];
     let options = RunOptions { seed, plant: plant.map(str::to_owned), without, ..RunOptions::default() };
     run(&options, TraceOutput::Off)
 }

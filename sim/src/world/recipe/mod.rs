@@ -51,7 +51,8 @@ impl Recipe {
             make_small(plan);
         }
         plan.faults.retain(|class, _| {
-            ![FaultClass::LyingMeta, FaultClass::Ransomware, FaultClass::Vault].contains(class)
+            ![FaultClass::LyingMeta, FaultClass::Ransomware, FaultClass::UndoDrill, FaultClass::Vault]
+                .contains(class)
         });
         plan.faults.extend(self.faults.iter().copied());
     }

@@ -103,6 +103,9 @@ pub const SETTINGS: &[Setting] = &[
     switch("slow-readers", "the modest tenant is timed beside reads over a slow link", |plan, _| {
         plan.focus.has_slow_readers = true;
     }),
+    switch("tangled", "the intruder of a drill has several keys, and others edit on top", |plan, _| {
+        plan.focus.is_tangled = true;
+    }),
     switch("at-new-segments", "each ambush kills a node that has just created a segment", |plan, _| {
         plan.focus.ambushes_new_segments = true;
     }),
