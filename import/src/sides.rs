@@ -243,7 +243,8 @@ async fn keychain<E: Env>(
     let mut rows = Rows::new(cluster, &Collection::new(tenant, ""), 0, None);
     let mut failure = None;
     while let Some(row) = rows.next().await.map_err(|error| with_causes(&error))? {
-        if !row.object().key.is_empty() {
+        // The other records of a tenant are its settings and its authors.
+        if !row.object().key.is_empty() && row.author_record().is_none() {
             let key = wire::AccessKey::decode(row.record).map_err(|error| with_causes(&error))?;
             match keys.ring().open_secret(&key) {
                 Ok(_) => return Ok(keys),
