@@ -22,7 +22,8 @@ fn a_paused_puller_reports_no_newer_point() {
         let (_vault, mut puller) = follow(source).await;
         let operator = source.operator().await.unwrap();
         for offset in offsets() {
-            assert!(puller.round(&mut |_| {}).await.unwrap().is_empty());
+            let failed = puller.round(&mut |_| {}).await.unwrap();
+            assert!(failed.is_empty(), "{offset:?}: {failed:?}");
             put(source).await;
             let changed_ms = operator.now().as_millis();
             let mut look = pin!(look(&mut puller));
