@@ -189,6 +189,10 @@ impl GuardLayer {
             self.change_ledger(tx, &tenant, |ledger| {
                 ledger.frozen.iter_mut().for_each(|frozen| lower(&mut frozen.since_ms));
                 ledger.alarm.iter_mut().for_each(|alarm| lower(&mut alarm.began_ms));
+                for suspect in &mut ledger.suspects {
+                    lower(&mut suspect.began_ms);
+                    lower(&mut suspect.prepared_ms);
+                }
                 lower(&mut ledger.thawed_ms);
                 lower(&mut ledger.complete_from_ms);
                 // An order to purge must not reach the deletions that are still to come.

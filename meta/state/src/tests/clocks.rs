@@ -200,3 +200,16 @@ fn the_id_of_an_open_upload_is_not_used_again() {
         cluster.verify();
     }
 }
+
+/// An alarm that was raised under wrong clocks must not advise a time in the future, which no restore accepts.
+#[test]
+fn a_suspect_returns_with_the_clocks() {
+    let mut cluster = Cluster::with_authors();
+    cluster.put_files("NIGHTLY", "b", 0..100);
+    let right_ms = cluster.now_ms + MINUTE_MS;
+    cluster.step_clocks(DAY_MS, DAY_MS);
+    cluster.delete_files("THIEF", "b", 0..100);
+    cluster.ask_for(Change::SetTimeBackMs(right_ms));
+    assert_eq!(cluster.set_clocks(right_ms), right_ms);
+    assert_eq!(cluster.state.ledger("t").unwrap().advised_ms(), Some(right_ms - 1));
+}
