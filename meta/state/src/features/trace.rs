@@ -123,7 +123,10 @@ fn traced(
     for change in altered.iter().take(ALTERATIONS_MAX) {
         let acts = [
             (VersionAct::Tags, change.before.tags != change.after.tags),
-            (VersionAct::Lock, change.before.lock != change.after.lock),
+            (
+                VersionAct::Lock,
+                change.before.lock.unwrap_or_default() != change.after.lock.unwrap_or_default(),
+            ),
             (VersionAct::Acl, change.before.is_public != change.after.is_public),
             (VersionAct::Returned, change.deletion.is_some()),
         ];
