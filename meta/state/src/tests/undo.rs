@@ -34,6 +34,33 @@ impl Cluster {
         plan_restore(&self.state, &self.pending.over(&self.kv), plan, Timestamp::ZERO).unwrap().files
     }
 
+    /// The current version of the file 0.
+    fn first_file(&self) -> wire::Object {
+        let get = message!(GetObject, tenant: "t", bucket: "b", key: "0");
+        get_object(&self.state, &self.pending.over(&self.kv), &get).unwrap().object.unwrap()
+    }
+
+    /// Puts the file 0, and returns the number of the new version.
+    fn put_first(&mut self, sender: &str) -> u64 {
+        self.put_files(sender, "b", 0..1);
+        self.first_file().version
+    }
+
+    fn delete_version_of_first(&mut self, sender: &str, version: u64) {
+        self.pass(1);
+        let id = self.command_id();
+        let delete =
+            message!(DeleteObject, tenant: "t", bucket: "b", key: "0", version: version, command_id: id);
+        assert_eq!(self.send(sender, Action::DeleteObject(delete)), None);
+    }
+
+    fn tag_first(&mut self, sender: &str, value: &str) {
+        self.pass(1);
+        let (id, tags) = (self.command_id(), wire::Tags { tags: [("a".into(), value.into())].into() });
+        let tag = message!(SetObjectTags, tenant: "t", bucket: "b", key: "0", tags: tags, command_id: id);
+        assert_eq!(self.send(sender, Action::SetObjectTags(tag)), None);
+    }
+
     fn enable_versioning(&mut self) {
         let set = message!(SetBucket, versioning: i32::from(Versioning::Enabled));
         assert_eq!(self.set_as("NIGHTLY", set), None);
@@ -78,6 +105,97 @@ fn honest_work_stays() {
         assert_eq!(cluster.contents(0..8), "OTHER NIGHTLY NIGHTLY NIGHTLY - OTHER OTHER -");
         assert_eq!(cluster.doubts(&undo), []);
     }
+}
+
+/// Others have chosen the value that the intruder had set before them. It is their value now.
+#[test]
+fn a_value_of_others_stays_even_if_the_intruder_had_set_it() {
+    let mut cluster = Cluster::with_authors();
+    cluster.put_first("NIGHTLY");
+    let undo = by_thief(cluster.now_ms);
+    for (sender, value) in [("THIEF", "1"), ("OTHER", "2"), ("OTHER", "1")] {
+        cluster.tag_first(sender, value);
+        let tags = wire::Tags { tags: [("a".into(), value.into())].into() };
+        assert_eq!(cluster.set_as(sender, message!(SetBucket, tags: tags)), None);
+    }
+    let view = cluster.view();
+    cluster.restore_as(&undo, 0);
+    assert_eq!(cluster.view(), view);
+}
+
+/// The plan lists an edited file, whichever of its versions are deleted by now.
+#[test]
+fn deleted_versions_hide_no_edit() {
+    let stories: [fn(&mut Cluster); 3] = [
+        |cluster| {
+            let draft = cluster.put_first("OTHER");
+            cluster.delete_version_of_first("OTHER", draft);
+            cluster.put_first("THIEF");
+        },
+        |cluster| {
+            let encrypted = cluster.put_first("THIEF");
+            cluster.put_first("OTHER");
+            cluster.delete_version_of_first("OTHER", encrypted);
+        },
+        |cluster| cluster.delete_version_of_first("THIEF", cluster.first_file().version),
+    ];
+    for (number, story) in stories.into_iter().enumerate() {
+        let mut cluster = Cluster::with_authors();
+        cluster.enable_versioning();
+        cluster.put_first("NIGHTLY");
+        let undo = by_thief(cluster.now_ms);
+        story(&mut cluster);
+        cluster.put_first("OTHER");
+        assert_eq!(names(&cluster.doubts(&undo)), [(&b"0"[..], Doubt::Edited)], "story {number}");
+    }
+}
+
+/// A file that returns as a copy does not have the intruder's tags, by which a rule might delete it.
+#[test]
+fn a_copy_has_the_earlier_tags() {
+    let mut cluster = Cluster::with_authors();
+    cluster.put_first("NIGHTLY");
+    let undo = wire::Restore { undoes_edits: true, ..by_thief(cluster.now_ms) };
+    cluster.tag_first("THIEF", "old");
+    cluster.put_first("THIEF");
+    cluster.put_first("OTHER");
+    cluster.restore_as(&undo, 0);
+    assert_eq!(cluster.contents(0..1), "NIGHTLY");
+    assert_eq!(cluster.first_file().s3.unwrap_or_default().tags.len(), 0);
+}
+
+/// The intruder's locked version has to stay. The removal of his delete marker must not make it current.
+#[test]
+fn a_locked_version_of_the_intruder_stays_hidden() {
+    let mut cluster = Cluster::with_authors();
+    cluster.enable_versioning();
+    let default = message!(DefaultRetention, mode: i32::from(wire::LockMode::Compliance), period_ms: HOUR_MS);
+    let id = cluster.command_id();
+    let lock = message!(SetBucketLock, tenant: "t", bucket: "b", default_retention: default, command_id: id);
+    assert_eq!(cluster.send("NIGHTLY", Action::SetBucketLock(lock)), None);
+    let undo = by_thief(cluster.now_ms);
+    cluster.put_first("THIEF");
+    cluster.delete_files("THIEF", "b", 0..1);
+    cluster.restore_as(&undo, 0);
+    assert_eq!(cluster.contents(0..1), "-");
+}
+
+/// A version that stays deleted needs no versioning in the bucket that was made anew.
+#[test]
+fn a_deleted_version_switches_no_versioning_on() {
+    let mut cluster = Cluster::with_authors();
+    cluster.enable_versioning();
+    let version = cluster.put_first("NIGHTLY");
+    cluster.delete_version_of_first("NIGHTLY", version);
+    let id = cluster.command_id();
+    let delete = message!(DeleteBucket, tenant: "t", bucket: "b", command_id: id);
+    assert_eq!(cluster.send("NIGHTLY", Action::DeleteBucket(delete)), None);
+    let create = cluster.bucket("b", "rs-2-1");
+    cluster.done(create);
+    let undo = by_thief(cluster.now_ms);
+    cluster.put_first("THIEF");
+    cluster.restore_as(&undo, 0);
+    assert_eq!(cluster.state.bucket("t", "b").unwrap().versioning(), Versioning::Never);
 }
 
 /// If nobody else has changed the tenant, the result is that of a restore to the same time. A step may end after any version.

@@ -2,6 +2,7 @@
 
 use proto::wire;
 
+use super::rewind::Rewind;
 use crate::db::error::Result;
 use crate::db::tx::Tx;
 use crate::guards::GuardLayer;
@@ -98,20 +99,18 @@ impl Authors {
         // A value returns to its predecessor if the authors have set it. A value that others have set on top of it stays.
         let present = Properties::of(row);
         let mut wanted = present.clone();
-        let mut has_undone_oldest = false;
+        let mut rewind = Rewind::default();
         for change in &changes {
             let weakens = weakening::of_version(&change.before, &change.after, change.time_ms);
-            has_undone_oldest = self.undo(change.author, state.corrected_ms(change.time_ms, tx.now), weakens);
-            if has_undone_oldest {
-                revert(&mut wanted.tags, &change.before.tags, &change.after.tags);
-                revert(&mut wanted.is_public, &change.before.is_public, &change.after.is_public);
-                wanted.lock = reverted_lock(wanted.lock, change.before.lock, change.after.lock);
+            rewind.is_undone = self.undo(change.author, state.corrected_ms(change.time_ms, tx.now), weakens);
+            rewind_properties(&mut rewind, &mut wanted, &change.before, &change.after);
+            if rewind.is_undone {
                 share.change = share.change.or(Some((change.author, change.time_ms)));
             }
         }
         // An intruder must not bury his first change under many further ones.
         if changes.len() == ALTERATIONS_MAX
-            && has_undone_oldest
+            && rewind.is_undone
             && let Past::Changed(then) = state.version_at(tx, row, Some(&subject), self.prepared_ms)?
         {
             wanted = Properties { tags: then.tags, lock: then.lock, is_public: then.is_public };
@@ -125,24 +124,14 @@ impl Authors {
     }
 }
 
-/// Undoes a change from `before` to `after`, if its result is still in force.
-pub(super) fn revert<T: Clone + PartialEq>(value: &mut T, before: &T, after: &T) {
-    if value == after {
-        value.clone_from(before);
-    }
-}
-
 /// The retention and the hold are separate values: a program may extend the one after an intruder has lifted the other.
-fn reverted_lock(
-    lock: Option<wire::Lock>,
-    before: Option<wire::Lock>,
-    after: Option<wire::Lock>,
-) -> Option<wire::Lock> {
-    if lock == after {
-        return before;
+fn rewind_properties(rewind: &mut Rewind, wanted: &mut Properties, before: &Properties, after: &Properties) {
+    rewind.value("tags", &mut wanted.tags, &before.tags, &after.tags);
+    rewind.value("ACL", &mut wanted.is_public, &before.is_public, &after.is_public);
+    let [mut lock, old, new] = [wanted.lock, before.lock, after.lock].map(Option::unwrap_or_default);
+    rewind.value("retention", &mut lock.retention, &old.retention, &new.retention);
+    rewind.value("hold", &mut lock.hold, &old.hold, &new.hold);
+    if rewind.is_undone && old != new {
+        wanted.lock = if lock == old { before.lock } else { Some(lock) };
     }
-    let (mut lock, before, after) = (lock?, before.unwrap_or_default(), after.unwrap_or_default());
-    revert(&mut lock.retention, &before.retention, &after.retention);
-    revert(&mut lock.hold, &before.hold, &after.hold);
-    Some(lock)
 }

@@ -13,6 +13,7 @@
 mod authors;
 mod buckets;
 mod review;
+mod rewind;
 mod settings;
 mod undo;
 mod versions;

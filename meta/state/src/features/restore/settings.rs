@@ -7,7 +7,7 @@ use env::{KeyRange, KvRead, Order};
 use proto::wire::{self, BucketRow, BucketSettings};
 
 use super::Step;
-use super::authors::revert;
+use super::rewind::Rewind;
 use crate::db::error::Result;
 use crate::db::pages::CHUNK_MAX;
 use crate::db::tables as t;
@@ -26,11 +26,13 @@ pub(super) fn without_authors(
     let range =
         KeyRange::prefix(&subject).after(&t::history_key(&subject, step.authors.earliest_ms(), u64::MAX));
     let rows = tx.view().scan(t::HISTORY, &range, Order::Descending, CHUNK_MAX)?;
-    let is_cut = rows.len() == CHUNK_MAX;
+    let mut is_cut = rows.len() == CHUNK_MAX;
 
     let present = state.bucket_state(tx, tenant, name)?;
     let (mut wanted, mut after) = (present.clone(), present.clone());
     let mut has_undone_any = false;
+    let mut rewind = Rewind::default();
+    let mut kept_rules = Vec::new();
     for (_, value) in rows {
         let row: wire::HistoryRow = decode(t::HISTORY, value)?;
         let before = BucketState { row: row.bucket, settings: row.settings };
@@ -40,9 +42,13 @@ pub(super) fn without_authors(
         // Each step decides anew, and has to see the settings that the first one saw.
         let is_earlier_step = actor.identity == wire::Actor::RESTORE && event.time_ms >= step.began_ms;
         let is_undone = step.authors.undo(actor.author_id(), time_ms, event.weakens);
-        if is_undone || is_earlier_step {
-            revert_bucket(&mut wanted, &before, &after);
+        // Others have made the bucket anew, so the earlier changes were those of another bucket.
+        if before.row.is_none() && !is_undone && actor.identity != wire::Actor::RESTORE {
+            is_cut = false;
+            break;
         }
+        rewind.is_undone = is_undone || is_earlier_step;
+        rewind_bucket(&mut rewind, &mut kept_rules, &mut wanted, [&before, &after]);
         has_undone_any |= is_undone;
         after = before;
     }
@@ -61,32 +67,61 @@ pub(super) fn without_authors(
     Ok((wanted != present).then_some(wanted))
 }
 
-fn revert_bucket(wanted: &mut BucketState, before: &BucketState, after: &BucketState) {
+/// `kept_rules` has the expiry rules that newer changes of others have added or removed.
+fn rewind_bucket(
+    rewind: &mut Rewind,
+    kept_rules: &mut Vec<wire::ExpiryRule>,
+    wanted: &mut BucketState,
+    [before, after]: [&BucketState; 2],
+) {
     match (&mut wanted.row, &before.row, &after.row) {
         (Some(row), Some(row_before), Some(row_after)) => {
-            revert_row(row, row_before, row_after);
+            rewind_row(rewind, row, row_before, row_after);
             let none = BucketSettings::default();
             let [before, after] = [before, after].map(|state| state.settings.as_ref().unwrap_or(&none));
-            revert_settings(wanted.settings.get_or_insert_default(), before, after);
+            let settings = wanted.settings.get_or_insert_default();
+            rewind_settings(rewind, settings, before, after);
+            if rewind.is_undone {
+                revert_rules(settings, kept_rules, before, after);
+            } else {
+                let is_changed = |rule: &&_| before.expiry.contains(rule) != after.expiry.contains(rule);
+                kept_rules.extend(before.expiry.iter().chain(&after.expiry).filter(is_changed).cloned());
+            }
         }
         // The change has created the bucket, or has deleted it and nobody has made it anew.
-        (_, None, _) | (None, _, None) => wanted.clone_from(before),
+        (_, None, _) | (None, _, None) if rewind.is_undone => wanted.clone_from(before),
         _ => {}
     }
 }
 
-fn revert_row(row: &mut BucketRow, before: &BucketRow, after: &BucketRow) {
-    revert(&mut row.versioning, &before.versioning, &after.versioning);
-    revert(&mut row.lock, &before.lock, &after.lock);
-    revert(&mut row.allows_public, &before.allows_public, &after.allows_public);
-    revert(&mut row.routine, &before.routine, &after.routine);
-    if (row.quota, row.is_quota_of_tenant) == (after.quota, after.is_quota_of_tenant) {
-        row.quota = before.quota;
-        row.is_quota_of_tenant = before.is_quota_of_tenant;
-    }
+fn rewind_row(rewind: &mut Rewind, row: &mut BucketRow, before: &BucketRow, after: &BucketRow) {
+    rewind.value("versioning", &mut row.versioning, &before.versioning, &after.versioning);
+    rewind.value("publishing", &mut row.allows_public, &before.allows_public, &after.allows_public);
+    rewind.value("routine", &mut row.routine, &before.routine, &after.routine);
+
+    let [mut quota, old, new] = [&*row, before, after].map(|row| (row.quota, row.is_quota_of_tenant));
+    rewind.value("quota", &mut quota, &old, &new);
+    (row.quota, row.is_quota_of_tenant) = quota;
+
+    let mut has_lock = row.lock.is_some();
+    rewind.value("object lock", &mut has_lock, &before.lock.is_some(), &after.lock.is_some());
+    let [mut lock, old, new] = [row.lock, before.lock, after.lock].map(Option::unwrap_or_default);
+    rewind.value("default", &mut lock.default_retention, &old.default_retention, &new.default_retention);
+    rewind.value(
+        "longest",
+        &mut lock.longest_retention_ms,
+        &old.longest_retention_ms,
+        &new.longest_retention_ms,
+    );
+    row.lock = (has_lock || lock.default_retention.is_some()).then_some(lock);
 }
 
-fn revert_settings(settings: &mut BucketSettings, before: &BucketSettings, after: &BucketSettings) {
+fn rewind_settings(
+    rewind: &mut Rewind,
+    settings: &mut BucketSettings,
+    before: &BucketSettings,
+    after: &BucketSettings,
+) {
     // A new setting must not compile without its line here.
     let BucketSettings {
         tags,
@@ -100,28 +135,35 @@ fn revert_settings(settings: &mut BucketSettings, before: &BucketSettings, after
         expiry: _,
         expiry_origins: _,
     } = settings;
-    revert(tags, &before.tags, &after.tags);
-    revert(cors, &before.cors, &after.cors);
-    revert(encrypts, &before.encrypts, &after.encrypts);
-    revert(public_access, &before.public_access, &after.public_access);
-    revert(is_owner_enforced, &before.is_owner_enforced, &after.is_owner_enforced);
-    revert(policy, &before.policy, &after.policy);
-    revert(website, &before.website, &after.website);
-    revert(echoes, &before.echoes, &after.echoes);
-    revert_rules(settings, before, after);
+    rewind.value("tags", tags, &before.tags, &after.tags);
+    rewind.value("cors", cors, &before.cors, &after.cors);
+    rewind.value("encrypts", encrypts, &before.encrypts, &after.encrypts);
+    rewind.value("public_access", public_access, &before.public_access, &after.public_access);
+    rewind.value("is_owner_enforced", is_owner_enforced, &before.is_owner_enforced, &after.is_owner_enforced);
+    rewind.value("policy", policy, &before.policy, &after.policy);
+    rewind.value("website", website, &before.website, &after.website);
+    rewind.value("echoes", echoes, &before.echoes, &after.echoes);
 }
 
 /// S3 clients send all rules to change one. So a later change by others may have carried the authors' rule along.
-fn revert_rules(settings: &mut BucketSettings, before: &BucketSettings, after: &BucketSettings) {
-    if settings.expiry == after.expiry {
+fn revert_rules(
+    settings: &mut BucketSettings,
+    kept: &[wire::ExpiryRule],
+    before: &BucketSettings,
+    after: &BucketSettings,
+) {
+    if kept.is_empty() && settings.expiry == after.expiry {
         settings.expiry.clone_from(&before.expiry);
         settings.expiry_origins.clone_from(&before.expiry_origins);
         return;
     }
-    retain_rules(settings, |rule, _| before.expiry.contains(rule) || !after.expiry.contains(rule));
+    retain_rules(settings, |rule, _| {
+        kept.contains(rule) || before.expiry.contains(rule) || !after.expiry.contains(rule)
+    });
     for (place, rule) in before.expiry.iter().enumerate() {
         let is_id_free = settings.expiry.iter().all(|other| other.id != rule.id);
         if !after.expiry.contains(rule)
+            && !kept.contains(rule)
             && is_id_free
             && settings.expiry.len() < proto::limits::EXPIRY_RULES_MAX
         {

@@ -153,7 +153,10 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
         if is_ended_by_others {
             note_edit(undo, row.deleted_by, departure_ms(row));
         }
-        let stood_until_edit = !found.is_deleted() || departure_ms(row) >= undo.edited_ms;
+        // A rule may have deleted the version between two later edits.
+        let is_replaced_by_others = row.replaced_ms != 0 && undo.buried_ms == 0;
+        let stood_until_edit =
+            !found.is_deleted() || is_replaced_by_others || departure_ms(row) >= undo.edited_ms;
         undo.is_edit_on_top |= undo.edited_ms != 0 && stood_until_edit;
         undo.buried_ms = arrival_ms(row);
         undo.has_lost_own |= !row.is_marker && found.table != t::OBJECTS;
@@ -171,7 +174,9 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     // A key has one `null` version at a time, so a later one of others has its place.
     let is_displaced = is_taken && !row.named && undo.edited_ms >= departure_ms(row);
     let survives = !found.is_deleted() || (is_taken && !is_displaced);
-    if !row.is_marker && (is_displaced || (survives && undo.is_edit_on_top)) {
+    // The authors have deleted the current version, so others have gone on from an older one, or from none.
+    let is_rolled_back = share.has_removed && row.replaced_ms == 0 && undo.edited_ms >= departure_ms(row);
+    if !row.is_marker && (is_displaced || is_rolled_back || (survives && undo.is_edit_on_top)) {
         undo.original = row.version;
     }
     if survives && undo.wanted == 0 {
@@ -186,8 +191,12 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     if is_ended_by_others && !is_taken {
         note_edit(undo, row.deleted_by, departure_ms(row));
     }
-    undo.buried_ms = 0;
-    undo.is_edit_on_top = false;
+    // A version that had left before the authors came did not lie between them and the file.
+    let had_left = found.is_deleted() && !is_taken && departure_ms(row) <= undo.buried_ms;
+    if !had_left {
+        undo.buried_ms = 0;
+        undo.is_edit_on_top = false;
+    }
 }
 
 fn note_edit(undo: &mut KeyUndo, author: u64, time_ms: u64) {
@@ -214,18 +223,15 @@ fn mend(
         return remove(state, tx, step, undo, found);
     }
     let row = &found.row;
-    let earlier = match share.properties {
-        Some(then) => with(&with_access(row, then.is_public), Some(then.tags), then.lock),
-        None => row.clone(),
-    };
+    let has_removed = share.has_removed;
+    let earlier = earlier_row(row, share);
+    let returns =
+        row.version == undo.wanted || row.version == undo.returning_null || (has_removed && row.named);
+    if found.is_deleted() && !returns {
+        return Ok(());
+    }
     let bucket = bucket_for(state, tx, step, row.named || row.is_marker)?;
     if found.is_deleted() {
-        let returns = row.version == undo.wanted
-            || row.version == undo.returning_null
-            || (share.has_removed && row.named);
-        if !returns {
-            return Ok(());
-        }
         if !row.named && find_version(&tx.view(), bucket, &found.key, NULL_VERSION)?.is_some() {
             undo.needs_copy |= row.version == undo.wanted;
             return Ok(());
@@ -271,7 +277,7 @@ fn finish(state: &mut GuardLayer, tx: &mut Tx<'_>, step: &mut Step<'_>, undo: &K
     };
     if let Some(original) = &original {
         if step.restore.undoes_edits {
-            copy_to_top(state, tx, step, original, &original.row)?;
+            copy_without_authors(state, tx, step, original)?;
             step.count_object(&original.row);
             return Ok(());
         }
@@ -293,7 +299,7 @@ fn finish(state: &mut GuardLayer, tx: &mut Tx<'_>, step: &mut Step<'_>, undo: &K
                     review::doubt(step, Doubt::Edited, present.map_or(0, |it| it.author), undo.changed_ms);
                     return Ok(());
                 }
-                copy_to_top(state, tx, step, &wanted, &wanted.row)?;
+                copy_without_authors(state, tx, step, &wanted)?;
             }
             step.count_object(&wanted.row);
             review::doubt_undone_change(step, undo);
@@ -302,13 +308,47 @@ fn finish(state: &mut GuardLayer, tx: &mut Tx<'_>, step: &mut Step<'_>, undo: &K
         None => {
             if is_current_theirs {
                 step.count_newer_key();
-                if step.restore.removes_newer && undo.needs_copy {
-                    // A delete marker hides the locked version.
-                    state.delete_version(tx, bucket, &step.progress.key.clone(), 0, false)?;
-                }
+            }
+            if step.restore.removes_newer && undo.needs_copy {
+                hide_locked_version(state, tx, step, bucket)?;
             }
             review::doubt_new_key(step, undo, is_current_theirs);
         }
+    }
+    Ok(())
+}
+
+/// Makes a copy of a version current. A version that stays deleted still has the tags and the ACL that the authors have given it.
+fn copy_without_authors(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+    found: &Found,
+) -> Result<()> {
+    let share = step.authors.share_in(state, tx, step.walk(), found, found.is_deleted())?;
+    copy_to_top(state, tx, step, found, &earlier_row(&found.row, share))
+}
+
+/// The row with the tags, the ACL and the lock that it would have without the authors.
+fn earlier_row(row: &wire::ObjectRow, share: Share) -> wire::ObjectRow {
+    match share.properties {
+        Some(then) => with(&with_access(row, then.is_public), Some(then.tags), then.lock),
+        None => row.clone(),
+    }
+}
+
+/// Adds a delete marker if a version of the authors is current. The removal of their own marker may have uncovered it.
+fn hide_locked_version(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &Step<'_>,
+    bucket: BucketId,
+) -> Result<()> {
+    let key = step.progress.key.clone();
+    let Some(row) = ObjectEntry::read(tx, bucket, &key)?.row else { return Ok(()) };
+    let present = Found { key, row, table: t::OBJECTS };
+    if step.authors.share_in(state, tx, step.walk(), &present, true)?.has_added {
+        state.delete_version(tx, bucket, &present.key, 0, false)?;
     }
     Ok(())
 }
