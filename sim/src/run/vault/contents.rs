@@ -13,7 +13,10 @@ use crate::model::message;
 use crate::run::attack::contents::rows;
 use crate::world::cluster::MISBEHAVING_BUCKET;
 
-/// The versions of a collection without their placement, by key and number. Settings and access keys have the number 0.
+/// The beginning of the keys of authors among the records of a tenant.
+const AUTHOR: &str = "author/";
+
+/// The versions of a collection without their placement, by key and number. Settings, access keys and authors have the number 0.
 pub(super) type Rows = BTreeMap<(Bytes, u64), Arc<ObjectRow>>;
 /// The collections that have rows.
 pub(super) type Contents = BTreeMap<Collection, Rows>;
@@ -73,6 +76,13 @@ pub(super) fn own(kv: &impl KvRead) -> Contents {
         let key = wire::AccessKey { losses: Vec::new(), last_use: None, ..key };
         contents.entry(Collection::new(&key.tenant, "")).or_default().extend([record(&key.id, &key)]);
     }
+    for (key, author) in all::<wire::Author>(kv, t::AUTHORS) {
+        // The key has the partition, the name, the byte 0 and the id. The authors of a deleted tenant are not copied.
+        let tenant = String::from_utf8_lossy(&key[2..key.len() - 9]);
+        if let Some(rows) = contents.get_mut(&Collection::new(&tenant, "")) {
+            rows.extend([record(&format!("{AUTHOR}{:016x}", author.id()), &author)]);
+        }
+    }
     for (base, bucket) in all::<wire::BucketRow>(kv, t::BUCKETS) {
         let Some(tenant) = tenants
             .get(&bucket.tenant)
@@ -89,6 +99,7 @@ pub(super) fn own(kv: &impl KvRead) -> Contents {
             is_quota_of_tenant: bucket.is_quota_of_tenant,
             allows_public: bucket.allows_public,
             has_short_name: bucket.has_short_name,
+            routine: bucket.routine,
             lock: bucket.lock.map(|lock| wire::BucketLock { retained_until_ms: 0, holds: 0, ..lock }),
             settings: rows::<wire::BucketSettings>(kv, t::BUCKET_SETTINGS, &range).pop().map(|(_, row)| row),
         });
@@ -111,6 +122,15 @@ pub(super) fn with_unique_short_names(mut contents: Contents) -> Contents {
         if settings.has_short_name && !taken.insert(&of.bucket) {
             rows.extend([record("", &wire::BucketRecord { has_short_name: false, ..settings })]);
         }
+    }
+    contents
+}
+
+/// A site that takes over may still know authors from the time when it served, which the points do not have.
+pub(super) fn without_other_authors(mut contents: Contents, points: &Contents) -> Contents {
+    for (of, rows) in contents.iter_mut().filter(|(of, _)| !of.is_bucket()) {
+        let is_copied = |name: &(Bytes, u64)| points.get(of).is_some_and(|rows| rows.contains_key(name));
+        rows.retain(|name, _| !name.0.starts_with(AUTHOR.as_bytes()) || is_copied(name));
     }
     contents
 }

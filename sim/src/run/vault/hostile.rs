@@ -159,6 +159,7 @@ impl Liar {
                 13 => object.modified_ms = self.number(object.modified_ms),
                 14 => object.size = self.number(object.size),
                 15 => object.crc32c ^= 1,
+                16 if row.author != 0 => row.author ^= 1,
                 _ => {}
             }
         }

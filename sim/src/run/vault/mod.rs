@@ -346,6 +346,7 @@ impl Sites {
         let found = lock(&self.model).sites[site].own().clone();
         // A take-over adjusts rows that contradict each other.
         if !lock(&self.model).has_lies {
+            let found = contents::without_other_authors(found.clone(), &expected);
             same_contents(&found, &contents::with_unique_short_names(expected))?;
         }
         if self.draws.chance(500_000) {

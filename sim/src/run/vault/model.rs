@@ -150,6 +150,7 @@ impl Model {
                 t::BUCKET_SETTINGS,
                 t::TENANTS,
                 t::ACCESS_KEYS,
+                t::AUTHORS,
             ]);
         // Servers apply the log in different batches, so a late server may show a state that no other has had.
         if phase == SitePhase::Serving && has_changed && !site.history.contains_key(&applied) {
