@@ -143,8 +143,9 @@ impl Step<'_> {
         expected.extend(
             own.map(|act| (act, self.command.caller.as_ref(), self.refusal().map_or("", ErrorCode::name))),
         );
-        // An open alarm follows the actor with the most losses.
-        let had_alarm = self.before.ledger(&self.notes.tenant).is_some_and(|ledger| ledger.alarm.is_some());
+        // Below level 5, an open alarm follows the actor with the most losses.
+        let had_alarm = self.state.level < 5
+            && self.before.ledger(&self.notes.tenant).is_some_and(|ledger| ledger.alarm.is_some());
         let found = records.iter().filter(|it| {
             it.act != "continued" && it.act != "extend-locks" && !(had_alarm && it.act == "mass-deletion")
         });

@@ -144,6 +144,11 @@ impl Step<'_> {
             row.quota = changed_quota(row.quota, change.quota);
             row.is_quota_of_tenant = by_tenant && row.quota.is_some();
         }
+        if let Some(routine) = change.routine {
+            let may_declare = self.by_operator() && self.command.access_key.is_empty();
+            self.refuse_if(!may_declare, Forbidden, "the credentials of a program never change a routine");
+            row.routine = unless_empty(routine);
+        }
         row.allows_public = change.allows_public.unwrap_or(row.allows_public);
         let has_holder = self
             .state
@@ -159,11 +164,13 @@ impl Step<'_> {
         self.refuse_if(sets_policy && !takes_policy, WrongBucketState, "the bucket takes no policy");
         self.decide()?;
         self.state.settings.remove(&row.id);
+        let rules = change.expiry.as_ref().map_or(&old.expiry, |it| &it.rules);
+        let expiry_origins = self.origins_of(rules, &old);
         let echoes = old.echoes.into_iter().filter(|(name, _)| !change.echoes.contains_key(name));
         let new = wire::BucketSettings {
-            expiry_origins: Vec::new(),
             tags: change.tags.map_or(old.tags, |it| it.tags),
             expiry: change.expiry.map_or(old.expiry, |it| it.rules),
+            expiry_origins,
             cors: change.cors.map_or(old.cors, |it| it.rules),
             encrypts: change.encrypts.unwrap_or(old.encrypts),
             public_access,
@@ -206,6 +213,7 @@ impl Step<'_> {
         self.refuse_if(self.state.open_uploads(id).count() > 0, OpenUploads, "the bucket has uploads");
         self.decide()?;
         self.state.buckets.remove(&id);
+        self.state.bucket_losses.remove(&id);
         self.state.settings.remove(&id);
         Ok(())
     }
@@ -248,6 +256,10 @@ impl Step<'_> {
             return Ok(());
         };
         self.notes.tenant.clone_from(&task.tenant);
+        self.notes.author = match &task.author {
+            Some(author) => self.state.id_of(author),
+            None => self.state.id_of_part(&format!("task {id}")),
+        };
         let is_meant = |row: &BucketRow| row.clearing.as_ref().is_some_and(|clearing| clearing.task == id);
         for bucket in
             Vec::from_iter(self.state.buckets.values().filter(|row| is_meant(row)).map(|row| row.id))
@@ -263,6 +275,7 @@ impl Step<'_> {
             let left = self.state.versions_in(bucket).count() + self.state.open_uploads(bucket).count();
             if left == 0 && !self.found.buckets.contains_key(&bucket) {
                 self.state.buckets.remove(&bucket);
+                self.state.bucket_losses.remove(&bucket);
             }
         }
         if !self.state.buckets.values().any(is_meant) && !self.found.tasks.contains_key(&id) {
@@ -273,7 +286,10 @@ impl Step<'_> {
 
     pub(super) fn add_task(&mut self, task: wire::Task) -> u32 {
         let (id, created_ms) = (self.before.totals().next_task.max(1), self.state.now_ms);
-        self.state.tasks.insert(id, wire::Task { id, created_ms, state: TaskState::Running.into(), ..task });
+        let author = (self.state.level >= 5).then(|| self.certificate());
+        self.state
+            .tasks
+            .insert(id, wire::Task { id, created_ms, author, state: TaskState::Running.into(), ..task });
         id
     }
 

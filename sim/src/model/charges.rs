@@ -42,12 +42,16 @@ impl Place {
         let key = key.get(2..).ok_or("a key has no partition")?;
         let mut names = key.split(|byte| *byte == 0).map(|name| String::from_utf8_lossy(name).into_owned());
         Ok(match table {
-            t::BUCKETS | t::BUCKET_SETTINGS | t::OBJECTS | t::VERSIONS | t::NULLS | t::OPEN_UPLOADS => {
-                Self::Bucket(u32::from_be_bytes(*key.first_chunk().ok_or("a key has no bucket")?))
-            }
+            t::BUCKETS
+            | t::BUCKET_SETTINGS
+            | t::OBJECTS
+            | t::VERSIONS
+            | t::NULLS
+            | t::OPEN_UPLOADS
+            | t::LOSSES => Self::Bucket(u32::from_be_bytes(*key.first_chunk().ok_or("a key has no bucket")?)),
             // A count of extended locks lasts for an hour, and follows an audit record that its tenant pays for.
             t::ACTIVITY if key.starts_with(&[0]) => Self::Bounded,
-            t::LEDGERS | t::DELETED | t::PURGES | t::HISTORY | t::ACTIVITY => {
+            t::LEDGERS | t::DELETED | t::PURGES | t::HISTORY | t::ACTIVITY | t::AUTHORS => {
                 Self::Tenant(names.next().unwrap_or_default())
             }
             t::ACCESS_KEYS => Self::Tenant(wire::AccessKey::decode(value.clone())?.tenant),

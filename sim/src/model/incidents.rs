@@ -1,4 +1,4 @@
-//! The freeze, suspended keys, the alarm and the limits on losses.
+//! The freeze, suspended keys and the limits on losses.
 
 use std::collections::BTreeSet;
 
@@ -32,6 +32,8 @@ impl Step<'_> {
     pub(super) fn concerns(&mut self, tenant: &str) {
         self.refuse_if(tenant.is_empty(), InvalidRequest, "the tenant has no name");
         tenant.clone_into(&mut self.notes.tenant);
+        self.notes.actor = self.actor_in(tenant);
+        self.notes.author = self.state.id_of(&self.notes.actor);
         let key = self.state.keys.get(&self.command.access_key).filter(|key| key.tenant == tenant);
         self.refuse_if(key.is_some_and(|key| key.suspended_ms > 0), Locked, "the access key is suspended");
     }
@@ -77,6 +79,7 @@ impl Step<'_> {
         self.refuse_if(is_restoring && self.state.level >= 4, Locked, "a restore is running");
         self.decide()?;
         for tenant in tenants {
+            self.state.close_alarms(&tenant);
             let (thawed_ms, watch) = (self.state.now_ms, self.state.watch(&tenant));
             *watch = Watch {
                 thawed_ms,
@@ -104,12 +107,16 @@ impl Step<'_> {
             InvalidRequest,
             "only keys are suspended",
         );
+        self.refuse_if(change.clears.len() > 64, InvalidRequest, "it names too many authors");
         self.decide()?;
         let watch = self.state.watch(&change.tenant);
         watch.limit = change.limit.or(watch.limit).filter(has_values);
         watch.alarm_percent = change.alarm_percent.or(watch.alarm_percent);
         if change.closes_alarm {
-            (watch.has_alarm, watch.losses) = (false, Vec::new());
+            self.state.close_alarms(&change.tenant);
+        } else if !change.clears.is_empty() {
+            let ids = Vec::from_iter(change.clears.iter().map(wire::Actor::author_id));
+            self.state.clear_suspects(&change.tenant, |author| ids.contains(&author));
         }
         Ok(())
     }
@@ -127,13 +134,10 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The request that exceeds a limit is carried out, raises the alarm, and is the last one.
-    pub(super) fn count_losses(&mut self) {
-        let (tenant, lost, now_ms) = (&self.notes.tenant, self.notes.lost, self.state.now_ms);
-        if self.state.level < 3 || lost.versions == 0 {
-            return;
-        }
-        let key = self.state.keys.get_mut(&self.command.access_key);
+    /// Returns whether the losses exceed a limit. The request that does so is carried out, and is the last one.
+    pub(super) fn count_for_limits(&mut self, lost: Quantity, access_key: &str) -> bool {
+        let (tenant, now_ms) = (&self.notes.tenant, self.state.now_ms);
+        let key = self.state.keys.get_mut(access_key);
         let (mut suspends, mut freezes) = (false, false);
         if let Some(key) = key.filter(|key| key.tenant == *tenant && key.limit.is_some())
             && is_exceeded(key.limit, add_losses(&mut key.losses, now_ms, lost, Quantity::default()))
@@ -147,18 +151,12 @@ impl Step<'_> {
         let watch = self.state.watch(tenant);
         let day = add_losses(&mut watch.losses, now_ms, lost, stored);
         freezes |= is_exceeded(watch.limit, day);
-        let percent = u64::from(watch.alarm_percent.unwrap_or(10));
-        let is_massive = day.versions >= 100 && day.versions * 100 >= day.stored_versions * percent
-            || day.bytes >= 1 << 30 && day.bytes * 100 >= day.stored_bytes * percent;
-        if !watch.has_alarm && (percent > 0 && is_massive || freezes || suspends) {
-            watch.has_alarm = true;
-            self.notes.acts.push("mass-deletion");
-        }
         self.notes.acts.extend(suspends.then_some("suspend-access-key"));
         if freezes && watch.frozen_ms.is_none() {
             self.state.freeze(tenant);
             self.notes.acts.push("freeze");
         }
+        freezes || suspends
     }
 }
 
@@ -173,7 +171,12 @@ fn is_exceeded(limit: Option<LossLimit>, day: LossHour) -> bool {
 }
 
 /// Counts losses by the hour, and returns the sum of 24 hours with the largest usage.
-fn add_losses(hours: &mut Vec<LossHour>, now_ms: u64, lost: Quantity, stored: Quantity) -> LossHour {
+pub(super) fn add_losses(
+    hours: &mut Vec<LossHour>,
+    now_ms: u64,
+    lost: Quantity,
+    stored: Quantity,
+) -> LossHour {
     let (hour, Quantity { versions, bytes }) = (now_ms / HOUR_MS, lost);
     let merge = |a: LossHour, b: LossHour| LossHour {
         hour,

@@ -3,8 +3,10 @@
 
 use bytes::Bytes;
 use proto::ErrorCode::*;
-use proto::wire::{self, ExpiryRule, Hold, LockMode, OnFullDisks, Quantity};
+use proto::wire::{self, ExpiryRule, Hold, LockMode, OnFullDisks, RuleOrigin};
 
+use super::authors::origin_at;
+use super::losses::Way;
 use super::state::{Name, Upload, Version};
 use super::step::{Ruled, Step};
 use super::{State, made_ms};
@@ -45,17 +47,28 @@ impl State {
         self.is_frozen(tenant) || self.restore_of(tenant).is_some()
     }
 
-    fn rules_for<'a>(&'a self, bucket: u32, key: &'a Bytes) -> impl Iterator<Item = &'a ExpiryRule> {
+    fn rules_for<'a>(
+        &'a self,
+        bucket: u32,
+        key: &'a Bytes,
+    ) -> impl Iterator<Item = (&'a ExpiryRule, RuleOrigin)> {
         let settings = self.settings.get(&bucket).filter(|_| !self.is_stopped(self.names(bucket).0));
         settings
             .into_iter()
-            .flat_map(|it| &it.expiry)
-            .filter(|rule| !rule.is_off && key.starts_with(&rule.prefix))
+            .flat_map(|it| {
+                it.expiry.iter().enumerate().map(move |(place, rule)| (rule, origin_at(it, place)))
+            })
+            .filter(|(rule, _)| !rule.is_off && key.starts_with(&rule.prefix))
     }
 
     /// The time from which a rule deletes the version.
     pub(crate) fn expiry_ms(&self, name: &Name, version: &Version) -> u64 {
-        let selects = |rule: &&ExpiryRule| {
+        self.expiries(name, version).into_iter().map(|(due_ms, _)| due_ms).min().unwrap_or(NEVER)
+    }
+
+    /// That time for each rule that selects the version, with the origin of the rule.
+    fn expiries(&self, name: &Name, version: &Version) -> Vec<(u64, RuleOrigin)> {
+        let selects = |rule: &ExpiryRule| {
             rule.tags.iter().all(|(tag, value)| version.tags.get(tag) == Some(value))
                 && rule.larger_than.is_none_or(|size| version.plain_size() > size)
                 && rule.smaller_than.is_none_or(|size| version.plain_size() < size)
@@ -69,13 +82,14 @@ impl State {
             _ => after(version.replaced_ms.max(version.modified_ms), rule.older_after_ms)
                 .max(version.unlocked_ms(false)),
         };
-        self.rules_for(name.0, &name.1).filter(selects).map(due_ms).min().unwrap_or(NEVER)
+        let rules = self.rules_for(name.0, &name.1).filter(|(rule, _)| selects(rule));
+        rules.map(|(rule, origin)| (due_ms(rule), origin)).collect()
     }
 
     /// The time from which a rule aborts the upload.
     pub(crate) fn abort_ms(&self, id: &Bytes, upload: &Upload) -> u64 {
         let rules = self.rules_for(upload.bucket, &upload.key);
-        rules.map(|rule| after(made_ms(id), rule.uploads_after_ms)).min().unwrap_or(NEVER)
+        rules.map(|(rule, _)| after(made_ms(id), rule.uploads_after_ms)).min().unwrap_or(NEVER)
     }
 
     /// The time from which a deleted version may be destroyed, unless disks are full.
@@ -103,11 +117,12 @@ impl Step<'_> {
         // No client has seen a version that its own command deletes.
         let Some(version) = self.state.versions.remove(name).filter(|_| name.2 != self.index) else { return };
         if !version.is_marker {
-            self.notes.lost.add(Quantity::version(version.size));
+            self.lose(name.0, name.2, &version);
         }
         let path = self.state.path(name);
         if self.state.safeguards().grace_ms > 0 || self.state.is_stopped(&path.0) {
-            self.state.deleted.insert(path, Version { deleted_ms: self.state.now_ms, ..version });
+            let deleted = Version { deleted_ms: self.state.now_ms, deleted_by: self.notes.author, ..version };
+            self.state.deleted.insert(path, deleted);
         }
     }
 
@@ -115,6 +130,7 @@ impl Step<'_> {
     pub(super) fn undelete(&mut self, undelete: &wire::Undelete) -> Ruled {
         let bucket = self.bucket(&undelete.tenant, &undelete.bucket)?;
         self.decide()?;
+        self.notes.author = self.state.id_of(&self.certificate());
         for asked in &undelete.versions {
             let name = (bucket.id, asked.key.clone(), asked.version);
             let current = self.state.find(bucket.id, &asked.key, 0).map_or(0, |(name, _)| name.2);
@@ -125,11 +141,12 @@ impl Step<'_> {
                 self.add_version(&bucket, &asked.key, old.content());
             }
         }
-        self.notes.lost = Quantity::default();
+        self.notes.losses.clear();
+        self.notes.bucket_of_new_key = None;
         Ok(())
     }
 
-    /// Only the rules decide, whatever the leader has named.
+    /// Only the rules decide, whatever the leader has named. A loss belongs to the author of the oldest rule that causes it.
     pub(super) fn expire(&mut self, expire: &wire::Expire) -> Ruled {
         let Some(bucket) = self.state.buckets.get(&expire.bucket).cloned() else { return Ok(()) };
         let tenant = self.state.names(bucket.id).0.to_owned();
@@ -139,10 +156,17 @@ impl Step<'_> {
         for wire::VersionName { key, version: number } in &expire.versions {
             let name = (bucket.id, key.clone(), *number);
             let Some(version) = self.state.versions.get(&name) else { continue };
-            if self.state.expiry_ms(&name, version) <= self.state.retention_ms() {
-                let is_current = self.state.find(bucket.id, key, 0).is_some_and(|current| current.0 == name);
-                self.delete_version(&bucket, key, if is_current { 0 } else { version.id(*number) });
-            }
+            let mut expiries = self.state.expiries(&name, version);
+            expiries.retain(|(due_ms, _)| *due_ms <= self.state.retention_ms());
+            let Some((_, origin)) = expiries.iter().min_by_key(|(_, origin)| origin.set_ms) else { continue };
+            self.notes.author = match origin.author {
+                0 => self.state.id_of_part(wire::Actor::EXPIRY_RULES),
+                author => author,
+            };
+            self.notes.rule_authors.insert(self.notes.author);
+            let is_current = self.state.find(bucket.id, key, 0).is_some_and(|current| current.0 == name);
+            let id = if is_current { 0 } else { version.id(*number) };
+            self.losing(Way::Expired, |step| step.delete_version(&bucket, key, id));
         }
         let named = self.state.open_uploads(bucket.id).filter(|(id, _)| expire.uploads.contains(id));
         let due = Vec::from_iter(

@@ -9,7 +9,8 @@
 //! | [`rights`] | security: roles; upgrade: levels |
 //! | `objects`, `uploads`, `buckets` | S3; gateways: access keys and quotas; protection: object lock |
 //! | `lifetime` | protection: undelete and full disks; S3: objects that expire |
-//! | `incidents`, `restore` | protection: the alarm, limits, the freeze and the restore |
+//! | `losses`, `alarm`, `incidents` | protection: the alarm, limits and the freeze |
+//! | `authors`, `traces`, `restore`, `undo` | protection: authors and the restore |
 //! | `approvals`, `time` | protection: two persons; security: certificates and the guards of time |
 //! | `keys` | encryption |
 //! | `disks` | routine tasks; clusterctl: tasks |
@@ -59,16 +60,20 @@ macro_rules! ensure {
 
 pub(crate) use {call, ensure, message};
 
+mod alarm;
 mod approvals;
 mod audit;
+mod authors;
 mod buckets;
 pub(crate) mod charges;
 mod disks;
 pub(crate) mod draw;
 mod extensions;
 mod incidents;
+mod journal;
 mod keys;
 mod lifetime;
+mod losses;
 mod objects;
 mod queries;
 mod replica;
@@ -77,6 +82,8 @@ pub(crate) mod rights;
 mod state;
 mod step;
 mod time;
+mod traces;
+mod undo;
 mod uploads;
 
 use std::fmt::Debug;

@@ -7,6 +7,7 @@ use proto::wire::outcome::Outcome;
 use proto::wire::precondition::Condition;
 use proto::wire::{self, BucketRow, Hold, LockMode, Quantity, Versioning};
 
+use super::losses::Way;
 use super::state::{Name, Version};
 use super::step::{Ruled, Step};
 use super::{State, same};
@@ -290,14 +291,14 @@ impl Step<'_> {
 
     /// Makes an object or a delete marker the newest version of its key.
     pub(super) fn add_version(&mut self, bucket: &BucketRow, key: &Bytes, mut new: Version) {
-        let (now_ms, current) = (self.state.now_ms, self.state.find(bucket.id, key, 0));
-        if let Some((name, _)) = self.state.overwritten(bucket, key) {
-            self.retire(&name);
+        let now_ms = self.state.now_ms;
+        if new.is_marker {
+            self.make_room(bucket, key);
+        } else {
+            self.notes.bucket_of_new_key = self.state.find(bucket.id, key, 0).is_none().then_some(bucket.id);
+            self.losing(Way::Overwritten, |step| step.make_room(bucket, key));
         }
-        if let Some(older) = current.and_then(|(name, _)| self.state.versions.get_mut(&name)) {
-            older.replaced_ms = now_ms;
-            self.notes.lost.add(Quantity::version(older.size));
-        }
+        new.author = self.notes.author;
         if let Some(default) = bucket.lock.and_then(|lock| lock.default_retention).filter(|_| !new.is_marker)
         {
             let until_ms = now_ms.saturating_add(default.period_ms);
@@ -306,6 +307,20 @@ impl Step<'_> {
         (new.modified_ms, new.is_named) = (now_ms, bucket.versioning() == Versioning::Enabled);
         if !new.is_marker || bucket.versioning() != Versioning::Never {
             self.state.store((bucket.id, key.clone(), self.index), new);
+        }
+    }
+
+    /// The current object becomes an older version, and the version `null` may have to leave.
+    fn make_room(&mut self, bucket: &BucketRow, key: &Bytes) {
+        let overwritten = self.state.overwritten(bucket, key).map(|(name, _)| name);
+        if let Some((name, current)) = self.state.find(bucket.id, key, 0)
+            && Some(&name) != overwritten.as_ref()
+        {
+            self.lose(bucket.id, name.2, &current);
+            self.state.versions.insert(name, Version { replaced_ms: self.state.now_ms, ..current });
+        }
+        if let Some(name) = overwritten {
+            self.retire(&name);
         }
     }
 

@@ -30,6 +30,8 @@ impl Replica {
                 })
                 .map_err(|error| format!("{error}; for {target:?} after entry {}", self.index))?;
         }
+        self.check_traces(draw, &target)
+            .map_err(|error| format!("{error}; for {target:?} after entry {}", self.index))?;
         let id = draw.key_id();
         let served =
             access_keys::get(machine, &message!(GetAccessKey { id })).ok().and_then(|reply| reply.key);

@@ -17,10 +17,12 @@ use proto::{TaskId, wire};
 use simhost::kv::ScratchKv;
 
 use super::charges::{Changes, Growth};
+use super::journal::{Authorship, Entry, Journal};
 use super::restore::{Past, purged_ms};
 use super::state::Watch;
 use super::step::{Notes, Step, Stop};
-use super::{Checked, DAY_MS, HOUR_MS, State, made_ms, rights, same};
+use super::undo::{self, Undo};
+use super::{Checked, DAY_MS, GUESTS, HOUR_MS, State, made_ms, rights, same};
 use crate::world::excuse::Excuse;
 
 /// Applies commands to the production state machine and to the model, and compares them after each command.
@@ -39,6 +41,8 @@ pub(crate) struct Replica {
     pub(crate) outcomes: BTreeMap<Bytes, Outcome>,
     /// The restores whose results were compared with the past.
     pub(crate) restores_compared: u64,
+    /// The restores by author whose results were compared with the journal.
+    pub(crate) undos_compared: u64,
     /// The certificates whose commands are always well-formed.
     pub(crate) honest: Vec<wire::Holder>,
     /// The excuse for the refusal of the last command.
@@ -46,6 +50,9 @@ pub(crate) struct Replica {
     /// The state in the rows.
     stored: State,
     past: Past,
+    pub(super) journal: Journal,
+    /// The restores by author that are running, by task.
+    undos: BTreeMap<u32, Undo>,
 }
 
 /// The rows that a command has written.
@@ -82,6 +89,9 @@ impl Replica {
             restores_compared: 0,
             honest: Vec::new(),
             excuse: None,
+            undos_compared: 0,
+            journal: Journal { entries: Vec::new(), since_ms: stored.now_ms },
+            undos: BTreeMap::new(),
             stored,
             past: Past::default(),
         })
@@ -191,8 +201,10 @@ impl Replica {
             let tenant = self.state.names(*bucket).0.max(self.stored.names(*bucket).0);
             self.past.note_change(&self.state, tenant, matches!(action, Action::ContinueRestore(_)));
         }
+        let changes = Journal::changes(&self.state, &self.stored, &written.buckets);
         if !self.has_model {
             self.state = self.stored.clone();
+            self.journal.add(&self.state, changes, None);
             return Ok(());
         }
         self.state.now_ms = self.state.time_of(command.proposed_ms);
@@ -218,6 +230,9 @@ impl Replica {
         } else {
             ensure!(!written.has_changes, "a command that is repeated, too old or too new has changed rows");
         }
+        let is_of_portal = matches!(action, Action::PortalAct(_) | Action::ManagePortal(_));
+        let author = Authorship { of_versions: step.notes.author, of_settings: step.notes.actor };
+        let author = (!is_of_portal && step.notes.rule_authors.len() <= 1).then_some(author);
         if written.has_changes
             || !matches!(outcome, Outcome::Failure(_))
             || self.stored.now_ms != self.state.now_ms
@@ -225,8 +240,39 @@ impl Replica {
             self.state.watches.retain(|_, watch| *watch != Watch::default());
             self.stored.compare(&self.state)?;
         }
+        if written.effects.contains(t::AUTHORS) {
+            self.state.authors.clone_from(&self.stored.authors);
+        }
         self.check_chain(before.totals(), &written.records)?;
+        self.follow_journal(action, before, changes, author)?;
         self.follow_past(action, before)
+    }
+
+    fn follow_journal(
+        &mut self,
+        action: &Action,
+        before: &MetaState,
+        changes: Vec<Entry>,
+        author: Option<Authorship>,
+    ) -> Checked {
+        let by_author =
+            |task: &wire::Task| task.restore.clone().filter(|restore| !restore.authors.is_empty());
+        if let Action::ContinueRestore(next) = action
+            && let Some(restore) = before.task_rows().get(TaskId(next.task)).and_then(by_author)
+        {
+            undo::check_step(&self.state, &self.journal, &restore, &changes)?;
+        }
+        self.journal.add(&self.state, changes, author);
+        for task in self.state.tasks.values().filter(|task| GUESTS.contains(&task.tenant.as_str())) {
+            if let Some(restore) =
+                by_author(task).filter(|_| before.task_rows().get(TaskId(task.id)).is_none())
+            {
+                // A plan is refused if a bucket is older than the history.
+                let undo = Undo::begin((&self.machine, &self.rows), &self.state, &self.journal, &restore);
+                self.undos.extend(undo.map(|undo| (task.id, undo)));
+            }
+        }
+        Ok(())
     }
 
     fn check_chain(&self, before: &wire::Totals, records: &[wire::AuditRecord]) -> Checked {
@@ -254,6 +300,7 @@ impl Replica {
         // The last purge of a deleted tenant leaves no trace of it.
         if self.machine.ledgers().count() < before.ledgers().count() {
             self.past = Past::default();
+            self.journal.since_ms = self.journal.since_ms.max(self.state.now_ms);
         }
         if let Action::ContinueRestore(next) = action
             && before.task_rows().get(TaskId(next.task)).is_some_and(wire::Task::is_active)
@@ -262,8 +309,15 @@ impl Replica {
             && self.state.tenants.contains_key(&task.tenant)
             && !self.state.tasks.values().any(|other| other.tenant == task.tenant)
         {
-            self.restores_compared +=
-                u64::from(self.past.compare(&self.state, task, purged_ms(&self.machine, &task.tenant))?);
+            let purged_ms = purged_ms(&self.machine, &task.tenant);
+            if task.restore.iter().all(|restore| restore.authors.is_empty()) {
+                self.restores_compared += u64::from(self.past.compare(&self.state, task, purged_ms)?);
+            } else if let Some(undo) =
+                self.undos.remove(&task.id).filter(|_| !self.past.is_disturbed(task.id))
+            {
+                self.undos_compared +=
+                    u64::from(undo.compare(&self.state, &self.journal, task, purged_ms)?);
+            }
         }
         Ok(())
     }
@@ -325,6 +379,8 @@ impl Step<'_> {
                 self.state.level >= 5 && refusal_of(self.outcome).is_some() && !has_trace;
             let State { tenants, watches, keys, buckets, settings, tasks, .. } = self.found.clone();
             *self.state = State { tenants, watches, keys, buckets, settings, tasks, ..self.state.clone() };
+            self.state.evidence.clone_from(&self.found.evidence);
+            self.state.bucket_losses.clone_from(&self.found.bucket_losses);
             return Ok(());
         }
         if self.caller.iter().any(|caller| caller.identity.starts_with("writer/")) {
@@ -343,7 +399,7 @@ impl Step<'_> {
         self.notes.excuse = self.verdict()?;
         self.state.adopt_former_keys();
         self.check_disks(action)?;
-        self.count_losses();
+        self.count_losses()?;
         self.check_records(action, payer, &written.records, !written.buckets.is_empty())
     }
 }

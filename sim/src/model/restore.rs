@@ -1,4 +1,6 @@
 //! The restore of a tenant. Each step has to be harmless, and the result has to be the [`Past`].
+//!
+//! [`undo`](super::undo) knows the result of a restore by author.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +11,7 @@ use proto::wire::{self, BucketRow, Hold, LockMode, Restore, TaskKind, TaskState,
 use super::approvals::is_weaker;
 use super::state::{Version, same_entries};
 use super::step::{Ruled, Step};
+use super::undo::Selection;
 use super::{Checked, GUESTS, State, made_ms, same};
 
 impl State {
@@ -18,12 +21,12 @@ impl State {
 }
 
 /// Whether the restore may change a bucket.
-fn covers(restore: &Restore, (tenant, bucket): (&str, &str)) -> bool {
+pub(super) fn covers(restore: &Restore, (tenant, bucket): (&str, &str)) -> bool {
     let target = if restore.into.is_empty() { &restore.bucket } else { &restore.into };
     tenant == restore.tenant && (target.is_empty() || target == bucket)
 }
 
-fn covers_key(restore: &Restore, key: &[u8]) -> bool {
+pub(super) fn covers_key(restore: &Restore, key: &[u8]) -> bool {
     key.strip_prefix(&restore.prefix[..]).is_some_and(|rest| rest.is_empty() || !restore.is_key)
 }
 
@@ -46,6 +49,12 @@ impl Step<'_> {
         );
         let can_copy = !bucket.is_empty() && bucket != into && !removes_newer;
         self.refuse_if(!into.is_empty() && !can_copy, InvalidRequest, "a copy needs one other bucket");
+        let is_valid = if restore.authors.is_empty() {
+            restore.prepared_ms == 0 && !restore.undoes_edits
+        } else {
+            into.is_empty() && restore.prepared_ms <= as_of_ms
+        };
+        self.refuse_if(!is_valid, InvalidRequest, "the options do not fit the authors");
         self.refuse_if(self.state.bucket(&tenant, &into).is_some(), AlreadyExists, "the target exists");
         let has_deleted = self.state.deleted.keys().any(|path| path.0 == tenant && path.1 == bucket);
         if !bucket.is_empty() && !has_deleted && self.state.bucket(&tenant, &bucket).is_none() {
@@ -58,7 +67,9 @@ impl Step<'_> {
 
     pub(super) fn continue_restore(&mut self, id: u32) -> Ruled {
         let task = self.state.tasks.get(&id).filter(|task| task.state() == TaskState::Running).cloned();
-        let Some(wire::Task { restore: Some(restore), created_ms, .. }) = task else { return Ok(()) };
+        let Some(wire::Task { restore: Some(restore), created_ms, author, .. }) = task else { return Ok(()) };
+        self.notes.actor = message!(Actor { identity: wire::Actor::RESTORE });
+        self.notes.author = author.map_or(0, |author| self.state.id_of(&author));
         let (old, new) = (&*self.state, self.found);
         let ids = |state: &State| {
             Vec::from_iter(state.buckets.keys().copied().filter(|id| covers(&restore, state.names(*id))))
@@ -84,6 +95,7 @@ impl Step<'_> {
                 "the restore of {restore} has left {row:?}"
             );
         }
+        check_authors(self.notes.author, old, new)?;
         for path in old.deleted.keys().filter(|path| !new.deleted.contains_key(*path)) {
             let is_back = new
                 .bucket(&path.0, &path.1)
@@ -91,12 +103,15 @@ impl Step<'_> {
             ensure!(is_back, "the restore has destroyed {path:?}");
         }
         follow(&mut self.state.buckets, &new.buckets, |id| ids.contains(id));
+        self.state.bucket_losses.retain(|id, _| new.buckets.contains_key(id));
         follow(&mut self.state.settings, &new.settings, |id| ids.contains(id));
         follow(&mut self.state.versions, &new.versions, |name| ids.contains(&name.0));
         follow(&mut self.state.deleted, &new.deleted, |path| covers(&restore, (&path.0, &path.1)));
         follow(&mut self.state.tasks, &new.tasks, |task| *task == id);
+        let selection = Selection::of(&restore);
         self.follow_aborts(|id, it| {
-            restore.removes_newer && ids.contains(&it.bucket) && made_ms(id) > restore.as_of_ms
+            let is_meant = restore.authors.is_empty() || selection.has(it.author, made_ms(id));
+            restore.removes_newer && ids.contains(&it.bucket) && made_ms(id) > restore.as_of_ms && is_meant
         });
         Ok(())
     }
@@ -117,7 +132,7 @@ fn follow<K: Ord + Clone, V: Clone>(
     own.extend(found.iter().filter(|(key, _)| is_free(key)).map(|(key, value)| (key.clone(), value.clone())));
 }
 
-fn default_of(row: &BucketRow) -> wire::DefaultRetention {
+pub(super) fn default_of(row: &BucketRow) -> wire::DefaultRetention {
     row.lock.and_then(|lock| lock.default_retention).unwrap_or_default()
 }
 
@@ -142,6 +157,19 @@ fn check_bucket(restore: &Restore, was_frozen: bool, old: &BucketRow, new: Optio
     Ok(())
 }
 
+/// A version keeps its author when it returns. The copies and the deletions of a restore belong to the author of the restore.
+fn check_authors(author: u64, old: &State, new: &State) -> Checked {
+    for (name, version) in new.versions.iter().filter(|(name, it)| old.versions.get(name) != Some(it)) {
+        let known = old.versions.get(name).or_else(|| old.deleted.get(&new.path(name)));
+        let expected = (name, known.map_or(author, |known| known.author), 0);
+        same("the authors of a version", (name, version.author, version.deleted_by), expected)?;
+    }
+    for (path, version) in new.deleted.iter().filter(|(path, _)| !old.deleted.contains_key(*path)) {
+        same("the author of a deletion", (path, version.deleted_by), (path, author))?;
+    }
+    Ok(())
+}
+
 /// A restore destroys nothing, and weakens only the locks that it may.
 fn check_versions(restore: &Restore, bucket: u32, old: &State, new: &State) -> Checked {
     for (name, version) in old.versions_in(bucket) {
@@ -150,7 +178,8 @@ fn check_versions(restore: &Restore, bucket: u32, old: &State, new: &State) -> C
             covers_key(restore, &name.1) || kept == Some(version),
             "the restore of {restore} has changed {name:?}"
         );
-        let may_leave = restore.removes_newer || version.is_marker || !version.is_named;
+        let may_leave =
+            restore.removes_newer || !restore.authors.is_empty() || version.is_marker || !version.is_named;
         let has_grace = || new.deleted.get(&old.path(name)).is_some_and(|it| it.deleted_ms == new.now_ms);
         ensure!(kept.is_some() || may_leave && has_grace(), "the restore of {restore} has removed {name:?}");
         let (before, after) = (old.retention(version), kept.map(|it| new.retention(it)).unwrap_or_default());
@@ -170,18 +199,18 @@ fn check_versions(restore: &Restore, bucket: u32, old: &State, new: &State) -> C
 }
 
 /// A bucket at one time.
-#[derive(Clone, Default)]
-struct Contents {
-    level: u32,
-    row: BucketRow,
-    settings: wire::BucketSettings,
-    versions: BTreeMap<(Bytes, u64), Version>,
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct Contents {
+    pub(super) level: u32,
+    pub(super) row: BucketRow,
+    pub(super) settings: wire::BucketSettings,
+    pub(super) versions: BTreeMap<(Bytes, u64), Version>,
 }
 
-type Buckets = BTreeMap<String, Contents>;
+pub(super) type Buckets = BTreeMap<String, Contents>;
 
 impl Contents {
-    fn of_tenant(state: &State, tenant: &str) -> Buckets {
+    pub(super) fn of_tenant(state: &State, tenant: &str) -> Buckets {
         let contents = |row: &BucketRow| Self {
             level: state.level,
             row: row.clone(),
@@ -222,6 +251,11 @@ impl Past {
         );
     }
 
+    /// Whether other commands have changed the tenant during this task.
+    pub(super) fn is_disturbed(&self, task: u32) -> bool {
+        self.disturbed.contains(&task)
+    }
+
     /// Keeps the state before time goes on.
     pub(super) fn remember(&mut self, state: &State) {
         for tenant in std::mem::take(&mut self.changed) {
@@ -233,7 +267,7 @@ impl Past {
     /// Compares a tenant with its past, after the last step of a restore. Returns false if that past is not known.
     pub(super) fn compare(&self, state: &State, task: &wire::Task, purged_ms: u64) -> Checked<bool> {
         let Some(restore) = &task.restore else { return Ok(false) };
-        let is_exact = !self.disturbed.contains(&task.id)
+        let is_exact = !self.is_disturbed(task.id)
             && purged_ms <= restore.as_of_ms
             && state.protection.returned.is_none();
         let then = self
@@ -278,7 +312,7 @@ impl Past {
     }
 }
 
-fn compare_settings(restore: &Restore, then: &Contents, now: &Contents) -> Checked {
+pub(super) fn compare_settings(restore: &Restore, then: &Contents, now: &Contents) -> Checked {
     let policy = then.settings.policy.clone().filter(|_| now.row.allows_public);
     let settings = wire::BucketSettings { policy, ..then.settings.clone() };
     same("name and settings", (&now.row.name, &now.settings), (&then.row.name, &settings))?;
@@ -290,13 +324,22 @@ fn compare_settings(restore: &Restore, then: &Contents, now: &Contents) -> Check
     let may_lack_history = then.level < 4 && then.row.versioning() == Versioning::Never;
     let (then, now) = (&then.row, &now.row);
     let is_enabled = |row: &BucketRow| row.versioning() == Versioning::Enabled;
-    let is_restored = (now.quota == then.quota || has_quota_of_operator(now))
+    let is_restored = now.routine == then.routine
+        && (now.quota == then.quota || has_quota_of_operator(now))
         && (default_of(now) == default_of(then)
             || !restore.unlocks && is_weaker(default_of(then), default_of(now)))
         && (now.lock.is_some()
             || then.lock.is_none() && (may_lack_history || is_enabled(now) == is_enabled(then)));
     ensure!(is_restored, "it was {then:?}, and is {now:?}");
     Ok(())
+}
+
+/// Whether the restore, which has begun at this time, could not remove the lock of a version.
+pub(super) fn keeps_lock(state: &State, (restore, began_ms): (&Restore, u64), version: &Version) -> bool {
+    let is_final =
+        state.retention(version).mode() == LockMode::Compliance || version.lock.hold() == Hold::SetByOperator;
+    let may_have_ended = state.now_ms > began_ms && version.lock.retention.is_some();
+    is_final || may_have_ended || !restore.unlocks && state.is_locked(version, false)
 }
 
 fn compare_versions(
@@ -308,12 +351,7 @@ fn compare_versions(
     let (expected, mut found) = (then.objects(), now.objects());
     found.retain(|key, _| restore.removes_newer || expected.contains_key(key));
     same_entries("object", &found, &expected)?;
-    let keeps_lock = |it: &Version| {
-        let is_final =
-            state.retention(it).mode() == LockMode::Compliance || it.lock.hold() == Hold::SetByOperator;
-        let may_have_ended = state.now_ms > began_ms && it.lock.retention.is_some();
-        is_final || may_have_ended || !restore.unlocks && state.is_locked(it, false)
-    };
+    let keeps_lock = |it: &Version| keeps_lock(state, (restore, began_ms), it);
     for (name, old) in then.versions.iter().filter(|(_, version)| version.is_named) {
         let is_back = |new: &Version| {
             (new.content(), new.modified_ms) == (old.content(), old.modified_ms)

@@ -86,7 +86,7 @@ pub(crate) fn may_send(identity: &str, call: &Call) -> bool {
 fn may_use_options(role: &str, call: &Call) -> bool {
     match call {
         Call::GetObject(get) if get.row.is_some() => ["reader", "operator"].contains(&role),
-        Call::SetBucket(set) if set.allows_public.is_some() => role == "operator",
+        Call::SetBucket(set) if set.allows_public.is_some() || set.routine.is_some() => role == "operator",
         Call::GetObjects(all) => all.gets.iter().all(|get| get.row.is_none()),
         Call::OpenPut(open) if open.is_restore && !open.for_vault => role == "operator",
         Call::OpenPut(wire::OpenPut { for_vault, .. })
@@ -164,6 +164,13 @@ pub(crate) fn level_of(action: &Action) -> u32 {
             4
         }
         A::Purge(purge) if !purge.tenants.is_empty() => 5,
+        A::SetBucket(set) if set.routine.is_some() => 5,
+        A::SetLossRules(set) if !set.clears.is_empty() => 5,
+        A::CopyRows(wire::CopyRows { added, .. }) | A::ImportVersions(wire::ImportVersions { added, .. })
+            if added.iter().flat_map(|arrival| &arrival.row).any(|row| row.author != 0) =>
+        {
+            5
+        }
         A::SetBucket(wire::SetBucket { policy: Some(policy), .. })
         | A::PortalAct(wire::PortalAct { policy: Some(policy), .. })
             if !policy.read_keys.is_empty() =>
@@ -199,8 +206,8 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         A::SetTenant(set) if set.rate_limit.is_some() => 3,
         A::BeginProtection(begin) if begin.on_full_disks != 0 => 3,
         A::Freeze(_) | A::Thaw(_) | A::SetLossRules(_) | A::SetAccessKey(_) | A::NoteKeyUse(_) => 3,
-        A::BeginRestore(begin) if begin.restore.iter().any(|it| !it.prefix.is_empty()) => 4,
-        A::BeginRestore(_) | A::ContinueRestore(_) => 3,
+        A::BeginRestore(begin) => begin.restore.as_ref().map_or(3, level_of_restore),
+        A::ContinueRestore(_) => 3,
         A::CopyRows(_) | A::StagePiece(_) | A::MarkCopy(_) | A::NotePull(_) | A::ImportVersions(_) => 3,
         A::NoteVault(_) | A::NoteVaultDrill(_) | A::TendSites(_) => 3,
         A::AddTenantKey(_) | A::SetSealingKey(_) | A::Rewrap(_) | A::RequireEncryption(_) => 3,
@@ -221,9 +228,21 @@ pub(crate) fn level_of(action: &Action) -> u32 {
     }
 }
 
+fn level_of_restore(restore: &wire::Restore) -> u32 {
+    if !restore.authors.is_empty() || restore.prepared_ms != 0 || restore.undoes_edits {
+        5
+    } else if restore.prefix.is_empty() {
+        3
+    } else {
+        4
+    }
+}
+
 pub(super) fn level_of_change(change: &Change) -> u32 {
     match change {
-        Change::OnFullDisks(_) | Change::PurgeDeleted(_) | Change::Restore(_) => 3,
+        Change::Restore(restore) => level_of_restore(restore),
+        Change::AcceptChanges(accept) if !accept.pruned_after_ms.is_empty() => 5,
+        Change::OnFullDisks(_) | Change::PurgeDeleted(_) => 3,
         Change::RevokeHolder(_) | Change::SetTimeBackMs(_) => 3,
         Change::Follow(_) | Change::TakeOver(_) | Change::AcceptChanges(_) | Change::ForgetVault(_) => 3,
         Change::RetireSealingKeys(_) | Change::EraseTenant(_) | Change::UndoErasure(_) => 3,

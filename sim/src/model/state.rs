@@ -12,6 +12,8 @@ use proto::limits::NULL_VERSION;
 use proto::prost::Message;
 use proto::wire::{self, Quantity};
 
+use super::alarm::Alarm;
+use super::losses::{Evidence, Hour};
 use super::{Checked, same};
 
 /// The id of a bucket, a key, and the number of a version.
@@ -37,6 +39,9 @@ pub(crate) struct Version {
     /// False for the version `null`.
     pub(crate) is_named: bool,
     pub(crate) is_marker: bool,
+    /// The ids of the authors who have added the version, and who have deleted it. They are 0 below level 5.
+    pub(crate) author: u64,
+    pub(crate) deleted_by: u64,
 }
 
 /// A multipart upload.
@@ -48,9 +53,11 @@ pub(crate) struct Upload {
     pub(crate) object: Version,
     pub(crate) completed_ms: Option<u64>,
     pub(crate) is_hidden: bool,
+    /// The id of the author who has begun the upload. It is 0 after the completion.
+    pub(crate) author: u64,
 }
 
-/// The freeze, the limit and the alarm of a tenant. They outlive the tenant.
+/// The freeze, the limit and the alarms of a tenant. They outlive the tenant.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Watch {
     pub(crate) frozen_ms: Option<u64>,
@@ -58,8 +65,11 @@ pub(crate) struct Watch {
     pub(crate) purge_until_ms: u64,
     pub(crate) limit: Option<wire::LossLimit>,
     pub(crate) alarm_percent: Option<u32>,
-    pub(crate) has_alarm: bool,
+    pub(crate) alarms: Vec<Alarm>,
+    /// The losses that count for the limit.
     pub(crate) losses: Vec<wire::LossHour>,
+    /// From level 5 on: those that count for the alarm of the whole tenant.
+    pub(crate) counted: Vec<wire::LossHour>,
 }
 
 /// Everything that tenants and operators have stored or set.
@@ -87,6 +97,11 @@ pub(crate) struct State {
     pub(crate) extensions: BTreeMap<String, wire::LockExtensions>,
     /// The deletions and restores that have not ended.
     pub(crate) tasks: BTreeMap<u32, wire::Task>,
+    /// From level 5 on: the losses by author, and the losses that count for the alarm of each bucket.
+    pub(crate) evidence: BTreeMap<Hour, Evidence>,
+    pub(crate) bucket_losses: BTreeMap<u32, Vec<wire::LossHour>>,
+    /// The name of each author, by tenant and id. The model takes these from the product, for the draws.
+    pub(crate) authors: BTreeMap<(String, u64), wire::Actor>,
 }
 
 impl Version {
@@ -108,6 +123,7 @@ impl Version {
         let row = wire::ObjectRow::decode(value)?;
         let wire::ObjectRow { modified_ms, replaced_ms, deleted_ms, named: is_named, is_marker, .. } = row;
         let content = Self::new(row.size, &row.content_type, &row.s3);
+        let content = Self { author: row.author, deleted_by: row.deleted_by, ..content };
         Ok((row.version, Self { modified_ms, replaced_ms, deleted_ms, is_named, is_marker, ..content }))
     }
 
@@ -224,6 +240,8 @@ impl State {
         same_entries("deleted version", &self.deleted, &expected.deleted)?;
         same_entries("tenant", &self.tenants, &expected.tenants)?;
         same_entries("freeze and limit of", &self.watches, &expected.watches)?;
+        same_entries("evidence of", &self.evidence, &expected.evidence)?;
+        same_entries("losses of bucket", &self.bucket_losses, &expected.bucket_losses)?;
         same_entries("access key", &self.keys, &expected.keys)?;
         same("sealing keys", &self.sealing, &expected.sealing)?;
         same_entries("keys of tenant", &self.tenant_keys, &expected.tenant_keys)?;
@@ -267,6 +285,7 @@ impl State {
                         object,
                         completed_ms,
                         is_hidden: row.is_hidden,
+                        author: if completed_ms.is_some() { 0 } else { row.author },
                     },
                     adds,
                 );
@@ -299,10 +318,32 @@ impl State {
                 let row = Message::decode(value)?;
                 set(&mut self.extensions, super::extensions::name_of(&row), row, adds);
             }
+            t::ACTIVITY | t::AUTHORS | t::LOSSES => self.read_evidence(table, &key, value, adds)?,
             // The accounts of tenants follow the first row.
             t::TOTALS if !key.is_empty() => {}
             t::CHANGES => set(&mut self.requests, key, Message::decode(value)?, adds),
             _ => self.read_setting(table, value, adds)?,
+        }
+        Ok(())
+    }
+
+    fn read_evidence(&mut self, table: Table, key: &[u8], value: Bytes, adds: bool) -> Checked {
+        if table == t::LOSSES {
+            set(&mut self.bucket_losses, number_at(key, 0)?, wire::BucketLosses::decode(value)?.hours, adds);
+            return Ok(());
+        }
+        let end = key.iter().position(|byte| *byte == 0).ok_or("a key has no tenant")?;
+        let tenant = String::from_utf8(key[..end].to_vec())?;
+        let number = u64::from_be_bytes(*key[end + 1..].first_chunk().ok_or("a key has no number")?);
+        if table == t::AUTHORS {
+            set(&mut self.authors, (tenant, number), wire::Author::decode(value)?.actor(), adds);
+            return Ok(());
+        }
+        let row = wire::Activity::decode(value)?;
+        // A row from before level 5 names no bucket.
+        if let Some(actor) = row.actor.as_ref().filter(|_| !row.bucket.is_empty()) {
+            let hour = Hour { tenant, bucket: row.bucket.clone(), author: actor.author_id(), number };
+            set(&mut self.evidence, hour, Evidence::of(&row), adds);
         }
         Ok(())
     }
@@ -327,31 +368,29 @@ impl State {
                 set(&mut self.keys, key.id.clone(), key, adds);
             }
             t::LEDGERS => {
-                let wire::Ledger {
-                    tenant,
-                    frozen,
-                    thawed_ms,
-                    purge_until_ms,
-                    limit,
-                    alarm_percent,
-                    alarm,
-                    losses,
-                    ..
-                } = Message::decode(value)?;
-                let (frozen_ms, has_alarm) = (frozen.map(|it| it.since_ms), alarm.is_some());
-                let watch =
-                    Watch { frozen_ms, thawed_ms, purge_until_ms, limit, alarm_percent, has_alarm, losses };
+                let row = wire::Ledger::decode(value)?;
+                let watch = Watch {
+                    frozen_ms: row.frozen.as_ref().map(|it| it.since_ms),
+                    thawed_ms: row.thawed_ms,
+                    purge_until_ms: row.purge_until_ms,
+                    limit: row.limit,
+                    alarm_percent: row.alarm_percent,
+                    alarms: row.alarms().iter().map(Alarm::of).collect(),
+                    losses: row.losses,
+                    counted: row.counted,
+                };
                 let adds = adds && watch != Watch::default();
-                set(&mut self.watches, tenant, watch, adds);
+                set(&mut self.watches, row.tenant, watch, adds);
             }
             t::TASKS => {
-                let wire::Task { id, kind, state, created_ms, ended_ms, tenant, bucket, restore, .. } =
-                    Message::decode(value)?;
+                let wire::Task {
+                    id, kind, state, created_ms, ended_ms, tenant, bucket, restore, author, ..
+                } = Message::decode(value)?;
                 let adds = adds && ended_ms == 0 && !tenant.is_empty();
                 set(
                     &mut self.tasks,
                     id,
-                    message!(Task { id, kind, state, created_ms, tenant, bucket, restore }),
+                    message!(Task { id, kind, state, created_ms, tenant, bucket, restore, author }),
                     adds,
                 );
             }

@@ -3,6 +3,8 @@
 //! A rule first collects all reasons to refuse the command, since the manual does not say which of them is named. It changes the
 //! state only after [`Step::decide`].
 
+use std::collections::BTreeSet;
+
 use meta::state::MetaState;
 use placement::SlotState;
 use proto::ErrorCode::{self, *};
@@ -10,6 +12,7 @@ use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
 use proto::{DiskId, GroupId, TaskId, wire};
 
+use super::losses::Loss;
 use super::{Checked, DAY_MS, GUESTS, HOUR_MS, State, made_ms};
 use crate::world::excuse::Excuse;
 
@@ -52,7 +55,15 @@ pub(super) struct Step<'a> {
 pub(super) struct Notes {
     /// The tenant that the command changes.
     pub(super) tenant: String,
-    pub(super) lost: wire::Quantity,
+    /// The sender of a request. The history of settings names it from level 3 on.
+    pub(super) actor: wire::Actor,
+    /// The id of the author of its changes.
+    pub(super) author: u64,
+    /// One expiry may carry out the rules of several authors.
+    pub(super) rule_authors: BTreeSet<u64>,
+    pub(super) losses: Vec<Loss>,
+    /// The command has put an object under a key that had none.
+    pub(super) bucket_of_new_key: Option<u32>,
     /// The rules that forbid the command.
     pub(super) reasons: Vec<(ErrorCode, &'static str)>,
     /// The refusals that are permitted, but not required.

@@ -131,6 +131,7 @@ impl Step<'_> {
         self.state.now_ms = time_ms;
         for watch in self.state.watches.values_mut() {
             watch.frozen_ms = watch.frozen_ms.min(Some(time_ms));
+            watch.alarms.iter_mut().for_each(|alarm| alarm.began_ms = alarm.began_ms.min(time_ms));
             watch.thawed_ms = watch.thawed_ms.min(time_ms);
             watch.purge_until_ms = watch.purge_until_ms.min(time_ms - 1);
         }

@@ -53,6 +53,7 @@ impl Step<'_> {
             object,
             completed_ms: None,
             is_hidden: create.is_hidden,
+            author: self.notes.author,
         };
         self.state.uploads.insert(create.command_id.clone(), upload);
         Ok(())
@@ -127,7 +128,7 @@ impl Step<'_> {
         self.decide()?;
         self.add_version(&bucket, key, std::mem::take(&mut upload.object));
         self.state.remove_upload(id);
-        self.state.uploads.insert(id.clone(), Upload { completed_ms: Some(now_ms), ..upload });
+        self.state.uploads.insert(id.clone(), Upload { completed_ms: Some(now_ms), author: 0, ..upload });
         Ok(())
     }
 

@@ -41,6 +41,10 @@ pub const ALL: &[(&str, &str)] = &[
     ("a vault served the gateway's objects", "after its take-over, with the keys that it had copied"),
     ("a command of a journey was carried out", "on a copy of the metadata"),
     ("a command of a journey was refused", "on a copy of the metadata"),
+    (
+        "the model compared a restore by author with its journal",
+        "no other command had changed the tenant meanwhile",
+    ),
     ("the model compared a restore with the past", "no other command had changed the tenant meanwhile"),
     ("a revoked certificate was tried", "at a metadata server and at a node"),
     ("a range was read while its object was replaced", "the get and the put began at the same moment"),

@@ -21,6 +21,8 @@ pub(crate) enum Subject {
     Clocks,
     /// Tasks take short steps, with other commands between them.
     SlowTasks,
+    /// Several authors change one file in turns, and a restore undoes the changes of some.
+    Intrusions,
     // The model has no rules for the following subjects.
     Sites,
     Portal,
@@ -30,7 +32,7 @@ pub(crate) enum Subject {
 }
 
 /// The percentage of the narrow runs that have each subject.
-const SUBJECTS: [(Subject, u32); 13] = [
+const SUBJECTS: [(Subject, u32); 14] = [
     (Subject::Objects, 100),
     (Subject::Uploads, 35),
     (Subject::Locks, 70),
@@ -40,6 +42,7 @@ const SUBJECTS: [(Subject, u32); 13] = [
     (Subject::Keys, 25),
     (Subject::Clocks, 30),
     (Subject::SlowTasks, 30),
+    (Subject::Intrusions, 40),
     (Subject::Sites, 35),
     (Subject::Portal, 20),
     (Subject::Disks, 20),

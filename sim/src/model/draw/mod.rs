@@ -3,6 +3,7 @@
 pub(crate) mod disks;
 pub(crate) mod distort;
 mod focus;
+pub(crate) mod intruders;
 mod keys;
 mod operators;
 pub(crate) mod portal;
@@ -64,6 +65,7 @@ const KINDS: &[Kind] = &[
     (5, Subject::Limits, true, operators::access_key),
     (5, Subject::Recovery, true, operators::freeze_or_thaw),
     (2, Subject::Limits, true, operators::set_loss_rules),
+    (2, Subject::Limits, true, intruders::set_routine),
     (3, Subject::Recovery, true, operators::undelete),
     (3, Subject::Recovery, true, operators::restore),
     (9, Subject::Approvals, true, operators::request),

@@ -6,7 +6,7 @@ use proto::wire::change_request::Change;
 use proto::wire::request::Call;
 use proto::wire::{self, OnFullDisks, Right, TaskKind, TaskState};
 
-use super::{Draw, Target, tenants};
+use super::{Draw, Target, intruders, tenants};
 use crate::model::approvals::issued_ms;
 use crate::model::time::LEAD_MS_MAX;
 use crate::model::{DAY_MS, HOUR_MS};
@@ -62,7 +62,8 @@ pub(super) fn set_loss_rules(draw: &Draw<'_>, Target { tenant, command_id, .. }:
     let limit =
         draw.maybe(60, || limit(draw, draw.state.watches.get(&tenant).map_or(&[], |it| &it.losses), 5));
     let alarm_percent = draw.maybe(25, || draw.one_of(&[0_u32, 10, 50, 100, 200]));
-    call!(SetLossRules { tenant, command_id, limit, alarm_percent, closes_alarm: draw.chance(25) })
+    let clears = draw.maybe(40, || intruders::some_authors(draw, &tenant)).unwrap_or_default();
+    call!(SetLossRules { tenant, command_id, limit, alarm_percent, clears, closes_alarm: draw.chance(25) })
 }
 
 /// A limit that the next few losses reach, or its removal.
@@ -112,6 +113,12 @@ pub(super) fn restore(draw: &Draw<'_>, Target { tenant, bucket, command_id, .. }
         let key = draw.target().key;
         restore.is_key = draw.chance(50);
         restore.prefix = if restore.is_key { key } else { key.slice(..1) };
+    }
+    if draw.state.level >= 5 && draw.chance(if restore.into.is_empty() { 45 } else { 5 }) {
+        restore.authors = intruders::some_authors(draw, &restore.tenant);
+        restore.prepared_ms =
+            draw.maybe(25, || draw.past_ms().min(draw.near(restore.as_of_ms))).unwrap_or_default();
+        restore.undoes_edits = draw.chance(30);
     }
     call!(BeginRestore { restore, command_id })
 }

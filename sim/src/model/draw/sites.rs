@@ -64,10 +64,13 @@ fn at_vault(draw: &Draw<'_>, replica: &Replica) -> Action {
             as_of_ms: draw.past_ms()
         }),
         2 => draw.signed(Change::AcceptChanges(wire::AcceptChanges {
-            pruned_after_ms: Default::default(),
             tenant,
             alarm_percent: draw.maybe(50, || 0),
             drops_history: draw.chance(5),
+            pruned_after_ms: draw
+                .maybe(if draw.state.level >= 5 { 40 } else { 0 }, || (bucket, draw.period_ms()))
+                .into_iter()
+                .collect(),
         })),
         3..6 => draw.signed(Change::TakeOver(wire::TakeOver {
             as_of_ms: draw.one_of(&[draw.now_ms, draw.past_ms()]),
@@ -123,10 +126,14 @@ fn record(draw: &Draw<'_>, of: &Collection) -> CopyRow {
             || message!(DefaultRetention { mode: tenants::mode(draw), period_ms: draw.period_ms() });
         let record = message!(BucketRecord {
             versioning: draw.one_of(&[0_i32, 1, 2]),
+            routine: draw.maybe(if draw.state.level >= 5 { 30 } else { 0 }, || draw.routine()),
             lock: draw.maybe(30, || message!(BucketLock { default_retention: draw.maybe(50, default) })),
             settings: draw.maybe(50, || message!(BucketSettings { expiry: vec![tenants::rule(draw, 0)] })),
         });
         CopyRow::of_record("", &record)
+    } else if draw.state.level >= 5 && draw.chance(20) {
+        message!(Author { actor: message!(Actor { access_key: draw.key_id() }), first_ms: draw.past_ms() })
+            .to_record()
     } else if draw.chance(40) {
         let key = operators::new_key(draw, draw.key_id(), of.tenant.clone());
         CopyRow::of_record(key.id.clone(), &wire::AccessKey { created_ms: draw.past_ms(), ..key })
@@ -171,7 +178,8 @@ fn arrival(draw: &Draw<'_>, replica: &Replica, of: &Collection, object: wire::Ob
         return message!(Arrival { staged, row: CopyRow::from(wire::Object { size, ..object }) });
     }
     let extents = extents(draw, object.size);
-    message!(Arrival { extents, row: CopyRow { is_missing: draw.chance(8), ..object.into() } })
+    let author = if draw.state.level >= 5 { draw.draws.below(3) } else { 0 };
+    message!(Arrival { extents, row: CopyRow { is_missing: draw.chance(8), author, ..object.into() } })
 }
 
 fn piece(draw: &Draw<'_>, replica: &Replica, collection: Collection, for_vault: bool) -> Action {

@@ -53,7 +53,9 @@ fn hunt(cluster: &Cluster, number: u64, missing: &mut Missing) -> Checked {
     let replica = Replica::new(ScratchKv::new(&tables::ALL), 0)?;
     let mut hunt = Journey::new(&cluster.world, replica, Focus::narrow(&draws), draws);
     hunt.missing = Some(missing);
-    hunt.hunt(Level::NEWEST, TURNS)
+    hunt.hunt(Level::NEWEST, TURNS)?;
+    hunt.count_comparisons();
+    Ok(())
 }
 
 /// The kinds of commands and changes that were never carried out.
@@ -119,6 +121,8 @@ impl Journey<'_> {
             return self.continue_tasks();
         } else if is_next(Subject::Recovery, 6) {
             return self.lose_and_recover();
+        } else if is_next(Subject::Intrusions, 8) && draw.state.level >= 4 {
+            return self.intrude();
         } else if draw.state.level < 3 && draw.chance(3) {
             return self.upgrade();
         } else if is_next(Subject::Sites, if is_serving { 20 } else { 80 }) {

@@ -5,6 +5,7 @@
 //! after it. The leader also proposes expiries and purges that are not due, clocks jump, and the server restarts.
 
 mod hunt;
+mod intrusions;
 mod logs;
 mod recoding;
 
@@ -98,9 +99,17 @@ impl<'a> Journey<'a> {
         for _ in 0..TURNS {
             self.turn()?;
         }
-        (0..self.replica.restores_compared)
-            .for_each(|_| self.world.probe("the model compared a restore with the past"));
+        self.count_comparisons();
         self.replica.verify()
+    }
+
+    fn count_comparisons(&self) {
+        for _ in 0..self.replica.restores_compared {
+            self.world.probe("the model compared a restore with the past");
+        }
+        for _ in 0..self.replica.undos_compared {
+            self.world.probe("the model compared a restore by author with its journal");
+        }
     }
 
     fn turn(&mut self) -> Checked {
@@ -120,6 +129,9 @@ impl<'a> Journey<'a> {
             39 if self.draws.chance(100_000) => self.flood(),
             40..48 => self.continue_tasks(),
             48 => self.maintain_node(),
+            49 if self.replica.state.level >= 4 => self.intrude(),
+            50 if self.replica.state.level >= 4 && self.draws.chance(150_000) => self.lose_many(),
+            51 if self.draws.chance(300_000) => self.forge_routine(),
             _ => {
                 let tasks = self.replica.state.tasks.len();
                 let draft = self.draw().command();
@@ -562,17 +574,18 @@ impl<'a> Journey<'a> {
     }
 }
 
-/// Tries each call with each role, also with the options for copies between sites.
+/// Tries each call with each role, also with the options that fewer roles may use.
 fn check_rights() -> Checked {
     let tenant = GUESTS[0];
-    let copying = [
+    let restricted = [
         call!(GetObject { tenant, row: wire::RowName::default() }),
         call!(OpenPut { tenant, for_vault: true }),
         call!(OpenPut { tenant, is_restore: true }),
         call!(StagePiece { for_vault: true }),
         call!(ListRows { point: 1_u64 }),
+        call!(SetBucket { tenant, routine: wire::Routine::default() }),
     ];
-    for call in calls::all(tenant, 77).into_iter().chain(copying) {
+    for call in calls::all(tenant, 77).into_iter().chain(restricted) {
         for identity in HOLDERS.into_iter().chain(DAEMONS).chain(["reader/vault", "importer/vault"]) {
             authorize(identity, &call)?;
         }
