@@ -70,7 +70,8 @@ impl<E: Env> Comparison<E> {
                     batch.add(CopyRow { is_missing: true, ..theirs })
                 }
                 (Some(theirs), Some(ours))
-                    if (&theirs.object, &theirs.record) == (&ours.object, &ours.record) => {}
+                    if (&theirs.object, &theirs.record, theirs.author)
+                        == (&ours.object, &ours.record, ours.author) => {}
                 (Some(theirs), _) => batch.add(theirs),
                 (None, Some(ours)) => batch.removed.push(place(&ours)),
                 (None, None) => break,

@@ -84,6 +84,10 @@ impl<E: Env> Route<E> {
                 range,
             )
         });
-        self.transfer.bring(row.object().clone(), Some(row.object().crc32c), origin).await
+        let mut arrival =
+            self.transfer.bring(row.object().clone(), Some(row.object().crc32c), origin).await?;
+        // A transfer knows only the object, but the author is a part of the row's digest.
+        arrival.row.get_or_insert_default().author = row.author;
+        Ok(arrival)
     }
 }
