@@ -202,7 +202,9 @@ fn standing_out(trails: Vec<Trail>) -> Vec<(Alarm, bool)> {
     #[allow(clippy::cast_precision_loss)]
     let share = |trails: &[Trail]| {
         let lost = lost_on(trails);
-        lost.versions as f64 / all.versions.max(1) as f64 + lost.bytes as f64 / all.bytes.max(1) as f64
+        // Only a measure in which the losses are many has weight.
+        let part = |own: u64, all: u64, min: u64| if all >= min { own as f64 / all as f64 } else { 0.0 };
+        part(lost.versions, all.versions, 100) + part(lost.bytes, all.bytes, 1 << 30)
     };
     let largest = authors.values().map(|trails| share(trails)).fold(0.0, f64::max);
     let is_largest = |trails: &[Trail]| share(trails) + ROUNDING >= largest;
@@ -214,12 +216,20 @@ fn standing_out(trails: Vec<Trail>) -> Vec<(Alarm, bool)> {
         let are_many = versions >= 100 || (versions >= 20 && versions * 10 >= all.versions);
         let is_accomplice = are_many && trails.iter().any(|trail| trail.lost.versions > 2 * trail.usual());
         if is_accomplice || is_largest(trails) {
-            let bucket = if let [only] = &trails[..] { only.bucket.clone() } else { String::new() };
+            let trails = in_main_bucket(trails);
+            let bucket = if let [only] = trails { only.bucket.clone() } else { String::new() };
             let began_ms = trails.iter().map(Trail::began_ms_max).min().unwrap_or(u64::MAX);
             suspects.push((Alarm { author: *author, bucket, began_ms }, is_accomplice || !has_tie));
         }
     }
     suspects
+}
+
+/// Only the trail with three quarters of an author's lost versions, if there is one and their bytes are few.
+fn in_main_bucket(trails: &[Trail]) -> &[Trail] {
+    let all = lost_on(trails);
+    let main = trails.iter().find(|trail| trail.lost.versions * 4 >= all.versions * 3);
+    main.filter(|_| all.bytes < 1 << 30).map_or(trails, std::slice::from_ref)
 }
 
 impl Step<'_> {

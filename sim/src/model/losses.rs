@@ -180,15 +180,19 @@ impl Step<'_> {
         let mut stored = sum(losses);
         self.state.versions_in(bucket).for_each(|(_, version)| stored.add(Quantity::version(version.size)));
 
+        let of_intruder = Vec::from_iter(losses.iter().map(|loss| self.is_work_of_intruder(&hour, loss)));
         let evidence = self.state.evidence_mut(&hour);
         let mut for_limits = Quantity::default();
         let mut for_alarm = Quantity::default();
-        for loss in losses {
+        for (loss, is_of_intruder) in losses.iter().zip(of_intruder) {
             let Some((lost, first_ms)) = evidence.without_scratch(loss, now_ms, self.index) else { continue };
             for_limits.add(lost);
             let is_old = (1..=now_ms.saturating_sub(loss.modified_ms)).contains(&routine.pruned_after_ms);
             if is_old && loss.way != Way::Overwritten {
                 evidence.routine.add(lost);
+                continue;
+            }
+            if is_of_intruder {
                 continue;
             }
             for_alarm.add(lost);
@@ -207,6 +211,17 @@ impl Step<'_> {
         let exceeds_limit = self.count_for_limits(for_limits, access_key);
         let is_due = for_alarm.versions > 0 && self.count_for_alarm(bucket, &hour, for_alarm, stored);
         self.state.suspect(&hour, is_due, exceeds_limit, suspicions);
+    }
+
+    /// Whether another author has put the version, who is new in the last week, and has mostly destroyed versions in that hour.
+    fn is_work_of_intruder(&self, present: &Hour, loss: &Loss) -> bool {
+        let is_recent = |time_ms: u64| self.state.now_ms.saturating_sub(time_ms) < 7 * DAY_MS;
+        let first_ms = self.found.first_changes_ms.get(&(present.tenant.clone(), loss.put_by));
+        let is_newcomer = loss.put_by != loss.lost_by && first_ms.is_some_and(|ms| is_recent(*ms));
+        let hour = Hour { author: loss.put_by, number: loss.modified_ms / HOUR_MS, ..present.clone() };
+        let destroyed = self.state.evidence.get(&hour).map_or(0, |it| it.counted.less(it.examined).versions);
+        let puts = self.found.puts.get(&hour).copied().unwrap_or_default();
+        is_newcomer && is_recent(loss.modified_ms) && destroyed >= 20 && destroyed >= puts / 2
     }
 
     /// The product also begins an hour for other work than losses, and drops old hours when it likes.

@@ -102,6 +102,9 @@ pub(crate) struct State {
     pub(crate) bucket_losses: BTreeMap<u32, Vec<wire::LossHour>>,
     /// The name of each author, by tenant and id. The model takes these from the product, for the draws.
     pub(crate) authors: BTreeMap<(String, u64), wire::Actor>,
+    /// The time of each author's first change, and the puts of each hour. The model reads these only in the product's state.
+    pub(crate) first_changes_ms: BTreeMap<(String, u64), u64>,
+    pub(crate) puts: BTreeMap<Hour, u64>,
 }
 
 impl Version {
@@ -336,13 +339,16 @@ impl State {
         let tenant = String::from_utf8(key[..end].to_vec())?;
         let number = u64::from_be_bytes(*key[end + 1..].first_chunk().ok_or("a key has no number")?);
         if table == t::AUTHORS {
-            set(&mut self.authors, (tenant, number), wire::Author::decode(value)?.actor(), adds);
+            let author = wire::Author::decode(value)?;
+            set(&mut self.first_changes_ms, (tenant.clone(), number), author.first_ms, adds);
+            set(&mut self.authors, (tenant, number), author.actor(), adds);
             return Ok(());
         }
         let row = wire::Activity::decode(value)?;
         // A row from before level 5 names no bucket.
         if let Some(actor) = row.actor.as_ref().filter(|_| !row.bucket.is_empty()) {
             let hour = Hour { tenant, bucket: row.bucket.clone(), author: actor.author_id(), number };
+            set(&mut self.puts, hour.clone(), row.put.unwrap_or_default().versions, adds);
             set(&mut self.evidence, hour, Evidence::of(&row), adds);
         }
         Ok(())

@@ -62,6 +62,13 @@ fn weakens([before, after]: &[Version; 2], time_ms: u64) -> bool {
 }
 
 impl Replay {
+    /// In a bucket with a routine, others may have deleted a buried version for its age. It then stays deleted, like an edit.
+    fn accept_pruning(&mut self, now: &Versions) {
+        for number in self.buried.iter().filter(|number| !now.contains_key(number)) {
+            self.originals.extend(self.versions.remove_entry(number));
+        }
+    }
+
     /// Plays a change by others.
     fn play(&mut self, [before, after]: &[Versions; 2], selection: &Selection) {
         self.has_later_work = true;
@@ -166,7 +173,7 @@ impl Bucket<'_> {
         };
         let (before, now) = (of_key(self.before), of_key(self.now));
         let is_listed = self.undo.edited.contains(&(self.name.to_owned(), key.clone()));
-        let Some(replay) = self.replay(key) else {
+        let Some(mut replay) = self.replay(key) else {
             ensure!(
                 !is_listed || self.now.is_none(),
                 "the plan lists a file that the authors have not replaced"
@@ -177,6 +184,9 @@ impl Bucket<'_> {
                 .iter()
                 .try_for_each(|(number, old)| self.compare_version(key, *number, old, &now[number]));
         };
+        if [self.before, self.now].into_iter().flatten().any(|bucket| bucket.row.routine.is_some()) {
+            replay.accept_pruning(&now);
+        }
         self.compare_replay(key, &replay, [&before, &now], is_listed).map_err(|error| {
             let (story, now, wanted) = (self.story_of(key), outline(&now), outline(&replay.versions));
             format!("{error}; it has {now}, and would have {wanted}, after {story}").into()
