@@ -6442,7 +6442,7 @@ pub struct PortalRequest {
     pub form_id: u64,
     #[prost(
         oneof = "portal_request::Call",
-        tags = "10, 11, 20, 21, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55"
+        tags = "10, 11, 20, 21, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 60, 61, 65, 66, 70, 71, 72, 73"
     )]
     pub call: ::core::option::Option<portal_request::Call>,
 }
@@ -6499,7 +6499,7 @@ pub mod portal_request {
         /// The same answer as for `usage`. The audit log records the export.
         #[prost(message, tag = "49")]
         ExportUsage(super::PortalEmpty),
-        /// Calls of administrators that need level 4.
+        /// Calls of administrators that need level 4. Restorers may make the first four.
         #[prost(message, tag = "50")]
         FindFiles(super::PortalFindFiles),
         #[prost(message, tag = "51")]
@@ -6514,6 +6514,26 @@ pub mod portal_request {
         /// The name of an empty bucket.
         #[prost(string, tag = "55")]
         DeleteBucket(::prost::alloc::string::String),
+        /// Calls of all members that need level 5.
+        #[prost(message, tag = "60")]
+        Authors(super::PortalListAuthors),
+        #[prost(message, tag = "61")]
+        Losses(super::PortalEmpty),
+        /// Calls of restorers and administrators that need level 5.
+        #[prost(message, tag = "65")]
+        SearchFiles(super::PortalSearchFiles),
+        /// The answer is `restorable`, with the key of the copy.
+        #[prost(message, tag = "66")]
+        CopyVersion(super::PortalCopyVersion),
+        /// Calls of administrators that need level 5.
+        #[prost(message, tag = "70")]
+        Changes(super::PortalListChanges),
+        #[prost(message, tag = "71")]
+        PreviewUndo(super::PortalUndo),
+        #[prost(message, tag = "72")]
+        StartUndo(super::PortalUndo),
+        #[prost(message, tag = "73")]
+        SetRoutine(super::PortalSetRoutine),
     }
 }
 /// The body of the response.
@@ -6521,7 +6541,7 @@ pub mod portal_request {
 pub struct PortalReply {
     #[prost(
         oneof = "portal_reply::Answer",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20"
     )]
     pub answer: ::core::option::Option<portal_reply::Answer>,
 }
@@ -6563,6 +6583,12 @@ pub mod portal_reply {
         Versions(super::PortalVersions),
         #[prost(message, tag = "17")]
         Restorable(super::FindDeletedReply),
+        #[prost(message, tag = "18")]
+        Authors(super::PortalAuthors),
+        #[prost(message, tag = "19")]
+        Losses(super::PortalLosses),
+        #[prost(message, tag = "20")]
+        Changes(super::TraceVersionsReply),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6891,6 +6917,17 @@ pub struct PortalFindFiles {
     #[prost(message, optional, tag = "2")]
     pub after: ::core::option::Option<PortalFile>,
 }
+/// Like `PortalFindFiles`, but a word in the plural also finds its singular.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalSearchFiles {
+    #[prost(string, tag = "1")]
+    pub words: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub after: ::core::option::Option<PortalFile>,
+    /// Empty for all buckets.
+    #[prost(string, tag = "3")]
+    pub bucket: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PortalFiles {
     #[prost(message, repeated, tag = "1")]
@@ -6930,6 +6967,9 @@ pub struct PortalVersions {
     /// 0 on the last page.
     #[prost(uint64, tag = "2")]
     pub next: u64,
+    /// The delete markers among them.
+    #[prost(message, repeated, tag = "3")]
+    pub markers: ::prost::alloc::vec::Vec<PortalVersion>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PortalVersion {
@@ -6944,6 +6984,32 @@ pub struct PortalVersion {
     /// The time at which its grace period began; 0 for a version in its bucket.
     #[prost(uint64, tag = "5")]
     pub deleted_ms: u64,
+    /// The authors who have added it, and who have deleted or replaced it; 0 for a change from before level 5.
+    #[prost(fixed64, tag = "6")]
+    pub author: u64,
+    #[prost(fixed64, tag = "7")]
+    pub deleted_by: u64,
+    /// The times at which it entered its bucket, and at which it left; 0 for a version in its bucket.
+    #[prost(uint64, tag = "8")]
+    pub arrived_ms: u64,
+    #[prost(uint64, tag = "9")]
+    pub left_ms: u64,
+    /// It has the ACL `public-read`.
+    #[prost(bool, tag = "10")]
+    pub is_public: bool,
+}
+/// Copies an earlier version to a free name in its folder: `a.odt` becomes `a (LABEL).odt`, or `a (LABEL 2).odt`, and so on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalCopyVersion {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+    /// At most 100 letters, digits, spaces and hyphens.
+    #[prost(string, tag = "4")]
+    pub label: ::prost::alloc::string::String,
 }
 /// Undeletes one version, or one page of the keys with a prefix.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7024,6 +7090,96 @@ pub struct PortalRestore {
     #[prost(uint64, tag = "6")]
     pub bytes_total: u64,
 }
+/// A restore by author. The fields are those of `Restore`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalUndo {
+    /// The ids of at least one author.
+    #[prost(fixed64, repeated, tag = "1")]
+    pub authors: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "2")]
+    pub as_of_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub prepared_ms: u64,
+    #[prost(bool, tag = "4")]
+    pub removes_newer: bool,
+    #[prost(bool, tag = "5")]
+    pub undoes_edits: bool,
+    /// Empty for all buckets, and for all keys.
+    #[prost(string, tag = "6")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "7")]
+    pub key: ::prost::bytes::Bytes,
+    /// As in `PortalRestore`.
+    #[prost(uint64, tag = "8")]
+    pub versions_total: u64,
+    #[prost(uint64, tag = "9")]
+    pub bytes_total: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalListAuthors {
+    /// At most `portal::AUTHORS_MAX`.
+    #[prost(fixed64, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalAuthors {
+    /// Those that have changed the tenant.
+    #[prost(message, repeated, tag = "1")]
+    pub authors: ::prost::alloc::vec::Vec<Author>,
+}
+/// Lists the versions that one author has changed. The further fields are those of `TraceVersions`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalListChanges {
+    #[prost(fixed64, tag = "1")]
+    pub author: u64,
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub since_ms: u64,
+    #[prost(message, optional, tag = "4")]
+    pub after: ::core::option::Option<TracePosition>,
+}
+/// The losses of the last week, or since a day before the alarm's beginning.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalLosses {
+    /// The beginning of the first column, and the width of each.
+    #[prost(uint64, tag = "1")]
+    pub from_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub column_ms: u64,
+    /// Those of suspects come first, and then those with the most losses.
+    #[prost(message, repeated, tag = "3")]
+    pub trails: ::prost::alloc::vec::Vec<PortalTrail>,
+    /// The number of further trails.
+    #[prost(uint64, tag = "4")]
+    pub omitted: u64,
+}
+/// The versions that one author has lost in one bucket.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalTrail {
+    #[prost(message, optional, tag = "1")]
+    pub author: ::core::option::Option<Author>,
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    /// The losses of each column that count for the alarm.
+    #[prost(uint64, repeated, tag = "3")]
+    pub series: ::prost::alloc::vec::Vec<u64>,
+    /// The further losses of all columns that the bucket's routine explains.
+    #[prost(uint64, tag = "4")]
+    pub routine: u64,
+    #[prost(uint64, tag = "5")]
+    pub usual_per_day: u64,
+    #[prost(bool, tag = "6")]
+    pub is_suspect: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalSetRoutine {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// Replaces the routine. An empty one removes it.
+    #[prost(message, optional, tag = "2")]
+    pub routine: ::core::option::Option<Routine>,
+}
 /// A sign-in. A ticket is this message, sealed by a gateway.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PortalSession {
@@ -7061,7 +7217,7 @@ pub struct PortalAct {
     pub joins: ::core::option::Option<PortalMember>,
     #[prost(string, repeated, tag = "8")]
     pub tenants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// From level 4 on: the versions of an undelete, and the policy of a publication.
+    /// From level 4 on: the versions of an undelete or the name of a copy, and the policy of a publication.
     #[prost(message, repeated, tag = "9")]
     pub versions: ::prost::alloc::vec::Vec<Restorable>,
     #[prost(message, optional, tag = "10")]
@@ -7224,6 +7380,10 @@ pub enum PortalProblem {
     RestoreRunning = 16,
     /// Files that return to an earlier time would get an expiry rule, a retention or public access that was set after that time.
     LaterSettings = 17,
+    /// Everyone could read a file that a restorer wants to restore.
+    WouldPublish = 18,
+    /// The operators require encryption, and the version that is to be copied has none.
+    NotEncrypted = 19,
 }
 impl PortalProblem {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -7250,6 +7410,8 @@ impl PortalProblem {
             Self::LastAdministrator => "PORTAL_PROBLEM_LAST_ADMINISTRATOR",
             Self::RestoreRunning => "PORTAL_PROBLEM_RESTORE_RUNNING",
             Self::LaterSettings => "PORTAL_PROBLEM_LATER_SETTINGS",
+            Self::WouldPublish => "PORTAL_PROBLEM_WOULD_PUBLISH",
+            Self::NotEncrypted => "PORTAL_PROBLEM_NOT_ENCRYPTED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -7273,6 +7435,8 @@ impl PortalProblem {
             "PORTAL_PROBLEM_LAST_ADMINISTRATOR" => Some(Self::LastAdministrator),
             "PORTAL_PROBLEM_RESTORE_RUNNING" => Some(Self::RestoreRunning),
             "PORTAL_PROBLEM_LATER_SETTINGS" => Some(Self::LaterSettings),
+            "PORTAL_PROBLEM_WOULD_PUBLISH" => Some(Self::WouldPublish),
+            "PORTAL_PROBLEM_NOT_ENCRYPTED" => Some(Self::NotEncrypted),
             _ => None,
         }
     }
@@ -7283,6 +7447,8 @@ pub enum PortalRole {
     Unspecified = 0,
     Member = 1,
     Administrator = 2,
+    /// From level 5 on: a member who also finds and restores files. The numbers do not give the order of the roles.
+    Restorer = 3,
 }
 impl PortalRole {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -7294,6 +7460,7 @@ impl PortalRole {
             Self::Unspecified => "PORTAL_ROLE_UNSPECIFIED",
             Self::Member => "PORTAL_ROLE_MEMBER",
             Self::Administrator => "PORTAL_ROLE_ADMINISTRATOR",
+            Self::Restorer => "PORTAL_ROLE_RESTORER",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -7302,6 +7469,7 @@ impl PortalRole {
             "PORTAL_ROLE_UNSPECIFIED" => Some(Self::Unspecified),
             "PORTAL_ROLE_MEMBER" => Some(Self::Member),
             "PORTAL_ROLE_ADMINISTRATOR" => Some(Self::Administrator),
+            "PORTAL_ROLE_RESTORER" => Some(Self::Restorer),
             _ => None,
         }
     }

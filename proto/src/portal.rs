@@ -7,8 +7,8 @@ use crate::text::{printable, quoted};
 use crate::wire::portal_reply::Answer;
 use crate::wire::portal_request::Call;
 use crate::wire::{
-    AccessKey, Grant, PortalAccount, PortalAct, PortalInvitation, PortalMember, PortalProblem, PortalRefusal,
-    PortalReply, PortalRestore, PortalRole, PortalSession, Restore, Right,
+    AccessKey, Actor, Grant, PortalAccount, PortalAct, PortalInvitation, PortalMember, PortalProblem,
+    PortalRefusal, PortalReply, PortalRestore, PortalRole, PortalSession, PortalUndo, Restore, Right,
 };
 use crate::{ErrorCode, Failure, InvalidInput, Level};
 
@@ -38,6 +38,8 @@ pub const NAME_CHARS_MAX: usize = 100;
 pub const DEVELOPMENT_ISSUER: &str = "development";
 /// The longest issuer, subject, id or proof.
 pub const FIELD_BYTES_MAX: usize = 255;
+/// The most authors that one call names.
+pub const AUTHORS_MAX: usize = 256;
 
 /// An older ID token signs nobody in. Entra ID dates its new tokens five minutes back.
 pub fn token_age_ms_max(level: Level) -> u64 {
@@ -67,6 +69,14 @@ impl Call {
             | Self::Undelete(_)
             | Self::SetBucket(_)
             | Self::DeleteBucket(_) => Level::SELF_SERVICE,
+            Self::Authors(_)
+            | Self::Losses(_)
+            | Self::SearchFiles(_)
+            | Self::CopyVersion(_)
+            | Self::Changes(_)
+            | Self::PreviewUndo(_)
+            | Self::StartUndo(_)
+            | Self::SetRoutine(_) => Level::AUTHORS,
             _ => Level::PORTAL,
         }
     }
@@ -83,7 +93,7 @@ impl Call {
 
     /// The name, the lowest role, and whether the call is an act.
     fn rule(&self) -> (&'static str, PortalRole, bool) {
-        use PortalRole::{Administrator, Member};
+        use PortalRole::{Administrator, Member, Restorer};
         match self {
             Self::SignIn(_) => ("sign-in", Member, true),
             Self::SignOut(_) => ("sign-out", Member, true),
@@ -96,14 +106,22 @@ impl Call {
             Self::Restores(_) => ("restores", Member, false),
             Self::Freeze(_) => ("freeze", Member, true),
             Self::Bucket(_) => ("bucket", Member, false),
+            Self::Authors(_) => ("authors", Member, false),
+            Self::Losses(_) => ("losses", Member, false),
             Self::CreateBucket(_) => ("create-bucket", Administrator, true),
             Self::SetBucket(set) if set.new.is_some() => ("create-bucket", Administrator, true),
             Self::SetBucket(_) => ("set-bucket", Administrator, true),
             Self::DeleteBucket(_) => ("delete-bucket", Administrator, true),
-            Self::FindFiles(_) => ("find-files", Administrator, false),
-            Self::Versions(_) => ("versions", Administrator, false),
-            Self::PreviewUndelete(_) => ("preview-undelete", Administrator, false),
-            Self::Undelete(_) => ("undelete", Administrator, true),
+            Self::FindFiles(_) => ("find-files", Restorer, false),
+            Self::SearchFiles(_) => ("search-files", Restorer, false),
+            Self::Versions(_) => ("versions", Restorer, false),
+            Self::PreviewUndelete(_) => ("preview-undelete", Restorer, false),
+            Self::Undelete(_) => ("undelete", Restorer, true),
+            Self::CopyVersion(_) => ("copy-version", Restorer, true),
+            Self::Changes(_) => ("changes", Administrator, false),
+            Self::PreviewUndo(_) => ("preview-undo", Administrator, false),
+            Self::StartUndo(_) => ("undo", Administrator, true),
+            Self::SetRoutine(_) => ("set-routine", Administrator, true),
             Self::EnableVersioning(_) => ("enable-versioning", Administrator, true),
             Self::CreateKey(_) => ("create-key", Administrator, true),
             Self::ReplaceKey(_) => ("replace-key", Administrator, true),
@@ -125,10 +143,12 @@ impl PortalMember {
     /// `Forbidden`, `SecondFactorMissing`.
     pub fn may(&self, call: &Call, session: &PortalSession) -> Result<(), PortalRefusal> {
         let needed = call.rule().1;
-        if self.role() < needed {
+        if !self.role().includes(needed) {
             return Err(PortalProblem::Forbidden.because("only an administrator of the tenant may do this"));
         }
-        if needed == PortalRole::Administrator && !session.has_second_factor {
+        // The password of an administrator gives no more than that of a member: restorers are chosen one by one.
+        let needs_second_factor = self.role() == PortalRole::Administrator && needed != PortalRole::Member;
+        if needs_second_factor && !session.has_second_factor {
             return Err(PortalProblem::SecondFactorMissing
                 .because("an administrator needs a second factor for this: sign in again with one"));
         }
@@ -158,7 +178,27 @@ impl PortalRole {
         match self {
             Self::Unspecified => "nobody",
             Self::Member => "member",
+            Self::Restorer => "restorer",
             Self::Administrator => "administrator",
+        }
+    }
+
+    /// Whether this role has all rights of the other one. The order of the type does not tell that.
+    pub fn includes(self, other: Self) -> bool {
+        self.rank() >= other.rank()
+    }
+
+    /// The level from which people can have this role.
+    pub fn level(self) -> Level {
+        if self == Self::Restorer { Level::AUTHORS } else { Level::PORTAL }
+    }
+
+    fn rank(self) -> u8 {
+        match self {
+            Self::Unspecified => 0,
+            Self::Member => 1,
+            Self::Restorer => 2,
+            Self::Administrator => 3,
         }
     }
 }
@@ -208,6 +248,26 @@ impl PortalRestore {
             prefix: path.to_owned().into(),
             is_key: !path.is_empty() && !path.ends_with('/'),
             ..Default::default()
+        }
+    }
+}
+
+impl PortalUndo {
+    /// The restore that undoes the changes of these authors. It never undoes a lock, and never deletes a bucket.
+    pub fn of(&self, tenant: &str, authors: Vec<Actor>) -> Restore {
+        Restore {
+            tenant: tenant.to_owned(),
+            bucket: self.bucket.clone(),
+            as_of_ms: self.as_of_ms,
+            removes_newer: self.removes_newer,
+            into: String::new(),
+            unlocks: false,
+            keeps_buckets: true,
+            prefix: self.key.clone(),
+            is_key: !self.key.is_empty(),
+            authors,
+            prepared_ms: self.prepared_ms,
+            undoes_edits: self.undoes_edits,
         }
     }
 }
@@ -272,6 +332,7 @@ impl PortalProblem {
             | Self::NotAMember
             | Self::BadInvitation
             | Self::Forbidden
+            | Self::WouldPublish
             | Self::SecondFactorMissing => ErrorCode::Forbidden,
             Self::RateLimited | Self::LimitReached => ErrorCode::QuotaExceeded,
             Self::AlreadyExists | Self::Repeated => ErrorCode::AlreadyExists,
@@ -281,6 +342,7 @@ impl PortalProblem {
             | Self::NotFrozen
             | Self::LastAdministrator
             | Self::RestoreRunning
+            | Self::NotEncrypted
             | Self::LaterSettings => ErrorCode::InvalidRequest,
         }
     }
@@ -306,7 +368,13 @@ impl PortalRefusal {
 
     /// The refusal of a call that the cluster's level lacks.
     pub fn needs_upgrade() -> Self {
-        PortalProblem::Forbidden.because("this needs level 4: ask an operator to finish the upgrade")
+        Self::needs_level(Level::SELF_SERVICE)
+    }
+
+    /// The refusal of a call that needs this level.
+    pub fn needs_level(level: Level) -> Self {
+        PortalProblem::Forbidden
+            .because(format!("this needs level {level}: ask an operator to finish the upgrade"))
     }
 
     /// The refusal of an access key's id. It does not say whether another tenant has the key.

@@ -11,7 +11,8 @@ from botocore.exceptions import ClientError
 from harness import GATEWAYS, eventually, s3, site
 from wire import MEDIA_TYPE, Person, every_call, fate, sign_in, token
 
-OF_MEMBERS = {"overview", "usage", "bucket", "buckets", "keys", "people", "history", "restores", "freeze"}
+OF_MEMBERS = {"overview", "usage", "bucket", "buckets", "keys", "people", "history", "authors", "losses", "restores", "freeze"}
+OF_RESTORERS = {"find_files", "search_files", "versions", "preview_undelete", "undelete", "copy_version"}
 
 
 def audit(tenant):
@@ -28,9 +29,13 @@ def holdings(chief):
     return buckets, keys, restores, [it.id for it in people.members + people.invitations]
 
 
+def wait_for_restores(chief):
+    eventually("the restores have ended", lambda: all(task.state != "RUNNING" for task in chief.does(restores={}).tasks))
+
+
 def restore(chief, **arguments):
     chief.does(start_restore=arguments)
-    eventually("the restore has ended", lambda: chief.does(restores={}).tasks[0].state != "RUNNING")
+    wait_for_restores(chief)
     assert chief.does(restores={}).tasks[0].state == "DONE"
 
 
@@ -59,8 +64,9 @@ class Calls(unittest.TestCase):
 
         site().clusterctl("thaw", chief.tenant)
         for name, arguments in calls.items():
+            wait_for_restores(chief)
             chief.does(**{name: arguments})
-        acts = "undelete set-bucket create-bucket delete-bucket enable-versioning create-key replace-key remove-key invite remove-person export-usage freeze restore".split()
+        acts = "copy-version set-routine undelete set-bucket create-bucket delete-bucket enable-versioning create-key replace-key remove-key invite remove-person export-usage freeze restore undo".split()
         records = audit(chief.tenant)
         for act, record in zip(acts, records[-len(acts) :]):
             self.assertRegex(record["detail"], f'^"Camille Lefèvre" \\(subject "{chief.subject}" .*: {act}')
@@ -69,6 +75,13 @@ class Calls(unittest.TestCase):
         events = [it for it in clerk.does(history={}).events if it.person or it.act == "thaw"]
         self.assertEqual([it.act for it in events[: len(acts) + 1]], [*reversed(acts), "thaw"])
         site().clusterctl("audit", "verify")
+
+    def test_a_restorer_has_the_calls_for_files_without_a_second_factor(self):
+        chief = Person()
+        calls, secretary = every_call(chief), chief.invites("RESTORER").again(acr=None)
+        for name, arguments in calls.items():
+            self.assertEqual(secretary.tries(**{name: arguments}), "OK" if name in OF_MEMBERS | OF_RESTORERS else "FORBIDDEN", name)
+        self.assertIn("restorer", [it["role"] for it in site().json("portal", "members", chief.tenant)["members"]])
 
     def test_the_ids_of_another_tenant_are_unknown(self):
         chief, stranger = Person(), Person()
@@ -80,6 +93,9 @@ class Calls(unittest.TestCase):
         site().clusterctl("thaw", stranger.tenant)
         for name in ["bucket", "versions", "undelete", "set_bucket", "enable_versioning", "replace_key", "remove_key", "remove_person", "preview_restore"]:
             self.assertEqual(stranger.tries(**{name: calls[name]}), "NOT_FOUND", name)
+        for name in ["search_files", "copy_version", "set_routine", "preview_undo", "start_undo"]:
+            self.assertEqual(stranger.tries(**{name: calls[name]}), "NOT_FOUND", name)
+        self.assertEqual((stranger.does(authors=calls["authors"]).authors, stranger.does(changes=calls["changes"]).versions), ([], []))
         self.assertEqual(holdings(chief), before)
         restore(chief, into="copy", **calls["start_restore"])
         for name in OF_MEMBERS - {"bucket"}:

@@ -37,6 +37,10 @@ def encode(message, values):
     encoded = b""
     for name, value in values.items():
         _, kind, number = MESSAGES[message][name]
+        if kind == "fixed64":
+            packed = b"".join(item.to_bytes(8, "little") for item in (value if isinstance(value, list) else [value]))
+            encoded += varint(number << 3 | 2) + varint(len(packed)) + packed if isinstance(value, list) else varint(number << 3 | 1) + packed
+            continue
         value = encode(kind, value) if kind in MESSAGES else ENUMS.get(kind, {}).get(value, value)
         value = value.encode() if isinstance(value, str) else value
         encoded += varint(number << 3) + varint(value) if isinstance(value, int) else varint(number << 3 | 2) + varint(len(value)) + value
@@ -50,7 +54,8 @@ def decode(kind, raw):
         return raw.decode() if kind == "string" else names.get(raw, raw)
     stream, found, values = io.BytesIO(raw), {}, {}
     while stream.tell() < len(raw):
-        tag, number = read_varint(stream), read_varint(stream)
+        tag = read_varint(stream)
+        number = int.from_bytes(stream.read(8), "little") if tag & 7 == 1 else read_varint(stream)
         found.setdefault(tag >> 3, []).append(stream.read(number) if tag & 7 == 2 else number)
     for name, (label, inner, number) in MESSAGES[kind].items():
         default = [] if label or inner in MESSAGES else [b"" if inner in ["string", "bytes"] else 0]
@@ -125,8 +130,15 @@ def every_call(chief):
     program = s3(new.key.id, new.secret)
     program.put_object(Bucket="files", Key="lost")
     program.delete_object(Bucket="files", Key="lost")
+    lost = chief.does(versions=dict(bucket="files", key=b"lost")).versions[0]
+    undo = dict(authors=[lost.author], as_of_ms=restore["as_of_ms"])
     calls = dict(
         bucket="files",
+        authors=dict(ids=[lost.author]),
+        changes=dict(author=lost.author),
+        search_files=dict(words="lost", bucket="files"),
+        copy_version=dict(bucket="files", key=b"lost", version=lost.version, label="copy"),
+        set_routine=dict(bucket="files", routine=dict(pruned_after_ms=86_400_000)),
         find_files=dict(words="lost"),
         versions=dict(bucket="files", key=b"lost"),
         preview_undelete=dict(bucket="files"),
@@ -140,9 +152,11 @@ def every_call(chief):
         remove_key=key,
         invite=dict(name="Guest", role="ADMINISTRATOR"),
         remove_person=spare,
-        **{name: {} for name in ["overview", "usage", "export_usage", "buckets", "keys", "people", "history", "restores", "freeze"]},
+        **{name: {} for name in ["overview", "usage", "export_usage", "buckets", "keys", "people", "history", "losses", "restores", "freeze"]},
         preview_restore=restore,
         start_restore=restore,
+        preview_undo=undo,
+        start_undo=undo,
     )
     assert set(calls) == set(MESSAGES["PortalRequest"]) - {"ticket", "tenant", "form_id", "sign_in", "sign_out"}, "a call has no test"
     return calls

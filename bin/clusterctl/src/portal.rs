@@ -8,7 +8,7 @@ use proto::wire::manage_portal::Order;
 use proto::wire::{
     ManagePortalReply, PortalInvitation, PortalKeyOrigin, PortalMember, PortalRole, PortalRoster,
 };
-use proto::{TenantName, Timestamp};
+use proto::{Level, TenantName, Timestamp};
 use reqwest::Url;
 use serde::Serialize;
 
@@ -61,6 +61,8 @@ pub(crate) struct Invite {
 enum Role {
     /// Sees the tenant, and can freeze it.
     Member,
+    /// Also finds and restores files, without a second factor. Needs level 5.
+    Restorer,
     /// Also manages buckets, access keys, people and restores.
     Administrator,
 }
@@ -109,12 +111,20 @@ struct RemoveJson {
 async fn invite(session: &Session, Invite { of, name, role, url }: Invite) -> anyhow::Result<()> {
     let role = match role {
         Role::Member => PortalRole::Member,
+        Role::Restorer => PortalRole::Restorer,
         Role::Administrator => PortalRole::Administrator,
     };
     check_person(&name, role)?;
     check_new_name(&name)?;
     let ring = KeyFile::configured(session)?.ring;
     let cluster = session.connect().await?;
+    if role.level() > Level::PORTAL {
+        ensure!(
+            Level::from_wire(cluster.admin().upgrade().await?.level) >= role.level(),
+            "this role needs level {}: upgrade every daemon, then type `clusterctl upgrade finalize`",
+            role.level()
+        );
+    }
     let (code, invitation) = ::s3::portal::invite(cluster.env(), &cluster, &ring, &of, &name, role).await?;
     let link = url.map(|url| format!("{}/invitation?code={code}", url.as_str().trim_end_matches('/')));
     let value = InviteJson {

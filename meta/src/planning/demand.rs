@@ -75,7 +75,7 @@ impl Ration {
 fn is_way_out(call: &Call) -> bool {
     match call {
         Call::CreateBucket(_) | Call::EnableVersioning(_) | Call::Undelete(_) => false,
-        Call::Invite(_) | Call::ExportUsage(_) => false,
+        Call::Invite(_) | Call::ExportUsage(_) | Call::CopyVersion(_) => false,
         Call::SetBucket(set) => set.new.is_none(),
         _ => true,
     }

@@ -38,6 +38,8 @@ const PREVIEW_TIME: Duration = Duration::from_secs(5);
 const PREVIEW_PAGES: usize = 1_000;
 /// The changed buckets that a preview describes. It counts all of them.
 const PREVIEW_BUCKETS_MAX: usize = 100;
+/// The files of each kind of doubt that a preview names. It counts all of them.
+const PREVIEW_FILES_MAX: usize = 50;
 
 type Result<T, E = PortalRefusal> = std::result::Result<T, E>;
 
@@ -74,7 +76,7 @@ impl<E: Env> Portal<E> {
             PortalProblem::Invalid.because("the request has no call that this gateway knows")
         })?;
         let session = self.open_ticket(&std::mem::take(&mut request.ticket))?;
-        let is_preview = matches!(call, Call::PreviewRestore(_));
+        let is_preview = matches!(call, Call::PreviewRestore(_) | Call::PreviewUndo(_));
         self.spend(Spender::Session(session.token_hash.clone()), 1)?;
         if is_preview {
             self.spend(Spender::Previews(session.account.clone().unwrap_or_default().subject), PREVIEW_COST)?;
@@ -130,6 +132,7 @@ impl<E: Env> Portal<E> {
             );
         }
         let began = clock.now();
+        all.files = earliest_of_each_doubt(all.files);
         for _ in 0..PREVIEW_PAGES {
             if all.is_done || clock.now().since(began) > PREVIEW_TIME {
                 break;
@@ -138,7 +141,12 @@ impl<E: Env> Portal<E> {
             let Answer::Preview(page) = self.read(read.clone()).await?.1? else { return Err(odd_reply()) };
             all.buckets.extend(page.buckets);
             all.buckets.truncate(PREVIEW_BUCKETS_MAX);
-            all = wire::PlanRestoreReply { buckets: all.buckets, ..page };
+            all.files.extend(page.files);
+            all = wire::PlanRestoreReply {
+                buckets: all.buckets,
+                files: earliest_of_each_doubt(all.files),
+                ..page
+            };
         }
         Ok(all)
     }
@@ -178,6 +186,13 @@ impl<E: Env> Portal<E> {
     fn now_ms(&self) -> u64 {
         self.gateway.cluster().now().as_millis()
     }
+}
+
+/// The earliest files stay, since they tell how far back a restore has to go.
+fn earliest_of_each_doubt(mut files: Vec<wire::DoubtfulFile>) -> Vec<wire::DoubtfulFile> {
+    files.sort_by_key(|file| (file.doubt, file.time_ms));
+    let kinds = files.chunk_by(|one, other| one.doubt == other.doubt);
+    kinds.flat_map(|kind| kind.iter().take(PREVIEW_FILES_MAX)).cloned().collect()
 }
 
 fn unavailable(error: impl std::error::Error + 'static) -> PortalRefusal {

@@ -35,6 +35,13 @@ pub(crate) struct History {
     since_ms: u64,
 }
 
+/// An earlier version, and where its row is stored.
+pub(crate) struct Placed {
+    pub(crate) table: Table,
+    pub(crate) place: Bytes,
+    pub(crate) row: wire::ObjectRow,
+}
+
 impl History {
     /// With `since_ms`, the time at which the tenant was created, the versions of a removed tenant of its name are left out.
     pub(crate) fn of(state: &GuardLayer, tenant: &str, bucket: &str, since_ms: u64) -> Vec<Self> {
@@ -60,6 +67,22 @@ impl History {
         let mut rows = rows.map(|(_, value)| decode(self.table, value)).collect::<Result<Vec<_>, _>>()?;
         rows.retain(|row| self.has(row));
         Ok(rows)
+    }
+
+    /// The version with this number, unless it is a delete marker.
+    pub(crate) fn find(
+        &self,
+        kv: &dyn KvRead,
+        object: &[u8],
+        version: u64,
+    ) -> Result<Option<Placed>, StorageError> {
+        let place = self.key(object, version);
+        let found: Option<wire::ObjectRow> = row(kv, self.table, &place)?;
+        Ok(found.filter(|row| !row.is_marker && self.has(row)).map(|row| Placed {
+            table: self.table,
+            place,
+            row,
+        }))
     }
 
     fn key(&self, object: &[u8], version: u64) -> Bytes {

@@ -46,10 +46,18 @@ pub(crate) fn rows_from(tenant: &str, hour: u64) -> KeyRange {
 
 /// The trails of all authors of a tenant, from the hour of this time on.
 pub(crate) fn trails(kv: &dyn KvRead, tenant: &str, from_ms: u64) -> Result<Vec<Trail>, StorageError> {
+    Ok(Trail::all(evidence(kv, tenant, from_ms)?))
+}
+
+/// The newest rows of a tenant, from the hour of this time on.
+pub(crate) fn evidence(
+    kv: &dyn KvRead,
+    tenant: &str,
+    from_ms: u64,
+) -> Result<Vec<wire::Activity>, StorageError> {
     let rows =
         kv.scan(t::ACTIVITY, &rows_from(tenant, from_ms / HOUR_MS), Order::Descending, EVIDENCE_ROWS_MAX)?;
-    let rows = rows.into_iter().map(|(_, value)| decode(t::ACTIVITY, value));
-    Ok(Trail::all(rows.collect::<Result<Vec<_>, _>>()?))
+    rows.into_iter().map(|(_, value)| decode(t::ACTIVITY, value)).collect()
 }
 
 impl GuardLayer {

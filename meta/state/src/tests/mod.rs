@@ -20,6 +20,7 @@ mod locks;
 mod marks;
 mod past;
 mod portal;
+mod portal_files;
 mod profiles;
 mod protection;
 mod queries;

@@ -45,7 +45,7 @@ impl Cluster {
         })
     }
 
-    fn invite(&mut self, name: &str, role: PortalRole) {
+    pub(super) fn invite(&mut self, name: &str, role: PortalRole) {
         let end_ms = self.now_ms + DAY_MS;
         self.order(Order::Invite(
             message!(PortalInvitation, id: name, name: name, tenant: "t", role: role, expires_ms: end_ms),
@@ -59,7 +59,7 @@ impl Cluster {
         session
     }
 
-    fn answer(&self, session: &PortalSession, call: Call) -> Answer {
+    pub(super) fn answer(&self, session: &PortalSession, call: Call) -> Answer {
         let PortalAct { session, request, .. } = act(session, call);
         let read = wire::ReadPortal { session, request, ..Default::default() };
         let found = read_portal(

@@ -8,12 +8,13 @@ use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
 use proto::wire::portal_request::Call;
 use proto::wire::{
-    self, PortalAct, PortalProblem, PortalRefusal, PortalRole, PortalRoster, PortalSession, Right,
+    self, PortalAct, PortalMember, PortalProblem, PortalRefusal, PortalRole, PortalRoster, PortalSession,
+    Right,
 };
 
 use super::events::Entry;
 use super::sessions::Visit;
-use super::{PortalResult, buckets, roster, rows, settled};
+use super::{PortalResult, authors, buckets, copies, roster, rows, settled};
 use crate::db::error::{Result, invalid};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
@@ -32,7 +33,13 @@ const INVITATIONS_PER_DAY: u32 = 200;
 /// The portal adds no access key to a tenant that has this many.
 const KEYS_MAX: usize = 200;
 
-pub(crate) fn portal_act(state: &mut SiteLayer, tx: &mut Tx<'_>, act: PortalAct) -> Result<Outcome> {
+pub(crate) fn portal_act(state: &mut SiteLayer, tx: &mut Tx<'_>, mut act: PortalAct) -> Result<Outcome> {
+    if let Some(invitation) = &mut act.invitation {
+        roster::drop_later_role(&mut invitation.role, state.level());
+    }
+    if let Some(wire::PortalRequest { call: Some(Call::Invite(invite)), .. }) = &mut act.request {
+        roster::drop_later_role(&mut invite.role, state.level());
+    }
     let (Some(session), Some(request)) = (&act.session, &act.request) else {
         return Err(invalid("the command has no session, or no request"));
     };
@@ -73,11 +80,18 @@ fn act_of_member(
         }
     }
     roster.members.iter_mut().filter(|it| it.id == member.id).for_each(|it| it.acts += 1);
-    let entry = describe(&roster, call, act);
+    let entry = match call {
+        Call::StartUndo(undo) => Entry::new(
+            call.name(),
+            &undo.bucket,
+            authors::describe_undo(state, &tx.view(), &roster.tenant, undo)?,
+        ),
+        _ => describe(&roster, call, act),
+    };
 
     tx.person = format!("{} in the portal", quoted(&member.name));
     let done = match member.may(call, session) {
-        Ok(()) => settled(carry_out_act(state, tx, &mut roster, &member.name, call, act))?,
+        Ok(()) => settled(carry_out_act(state, tx, &mut roster, &member, call, act))?,
         refused => refused,
     };
     tx.person.clear();
@@ -95,11 +109,12 @@ fn carry_out_act(
     state: &mut SiteLayer,
     tx: &mut Tx<'_>,
     roster: &mut PortalRoster,
-    person: &str,
+    member: &PortalMember,
     call: &Call,
     act: &PortalAct,
 ) -> PortalResult<()> {
     let tenant = roster.tenant.clone();
+    let person = member.name.as_str();
     let action = match call {
         Call::Freeze(_) => Action::Freeze(wire::Freeze { tenant, ..Default::default() }),
         Call::CreateBucket(create) => return create_own_bucket(state, tx, &tenant, create, &act.profile),
@@ -111,7 +126,26 @@ fn carry_out_act(
             Action::DeleteBucket(wire::DeleteBucket { tenant, bucket: bucket.clone(), ..Default::default() })
         }
         Call::Undelete(asked) => {
-            return undelete_for_member(state, tx, &tenant, asked, &act.versions);
+            return undelete_for_member(state, tx, &tenant, member.role(), asked, &act.versions);
+        }
+        Call::CopyVersion(asked) => {
+            return copies::copy_version(state, tx, &tenant, member.role(), asked, &act.versions);
+        }
+        Call::SetRoutine(set) => Action::SetBucket(wire::SetBucket {
+            tenant,
+            bucket: set.bucket.clone(),
+            routine: Some(set.routine.unwrap_or_default()),
+            ..Default::default()
+        }),
+        Call::StartUndo(undo) => {
+            let own = authors::restore_for(state, &tx.view(), &tenant, undo)?;
+            check_own_restore(state, &tenant, &own, undo.bytes_total)?;
+            Action::BeginRestore(wire::BeginRestore {
+                restore: Some(own),
+                versions_total: undo.versions_total,
+                bytes_total: undo.bytes_total,
+                ..Default::default()
+            })
         }
         Call::CreateKey(_) => return add_own_key(state, tx, roster, person, act, None),
         Call::ReplaceKey(replace) => return add_own_key(state, tx, roster, person, act, Some(&replace.id)),
@@ -222,14 +256,19 @@ fn add_own_key(
 
 /// The deleted versions of a removed tenant lie under its name. Only an operator may give them to a later tenant.
 pub(super) fn check_own_past(state: &SiteLayer, tenant: &str, as_of_ms: u64) -> Result<(), PortalRefusal> {
-    let created_ms = state.tenant(tenant)?.created_ms;
-    let has_predecessor =
-        state.ledger(tenant).is_some_and(|ledger| ledger.row_bytes > 0 && ledger.oldest_ms <= created_ms);
-    if has_predecessor && as_of_ms < created_ms {
+    if as_of_ms < own_past_ms(state, tenant)? {
         return Err(PortalProblem::Forbidden
             .because("the tenant did not exist at that time: choose a later time, or ask an operator"));
     }
     Ok(())
+}
+
+/// The time until which the rows under the tenant's name may be those of a removed tenant; 0 if there are no such rows.
+pub(super) fn own_past_ms(state: &SiteLayer, tenant: &str) -> Result<u64, PortalRefusal> {
+    let created_ms = state.tenant(tenant)?.created_ms;
+    let has_predecessor =
+        state.ledger(tenant).is_some_and(|ledger| ledger.row_bytes > 0 && ledger.oldest_ms <= created_ms);
+    Ok(if has_predecessor { created_ms } else { 0 })
 }
 
 pub(super) fn check_no_restore(state: &SiteLayer, tenant: &str) -> Result<(), PortalRefusal> {
@@ -324,6 +363,12 @@ fn describe(roster: &PortalRoster, call: &Call, act: &PortalAct) -> Entry {
                 format!("keys {}, first {first}, last {last}", act.versions.len()),
             );
         }
+        Call::CopyVersion(copy) => {
+            let path = format!("{}/{}", copy.bucket, String::from_utf8_lossy(&copy.key));
+            let name = quoted(act.versions.first().map_or(&[][..], |it| &it.key));
+            return Entry::new(call.name(), &path, format!("version {}, as {name}", copy.version));
+        }
+        Call::SetRoutine(set) => (set.bucket.as_str(), set.routine.unwrap_or_default().to_string()),
         Call::CreateKey(_) => (act.key.as_ref().map_or("", |key| &key.id), key),
         Call::ReplaceKey(replace) => (replace.id.as_str(), key),
         Call::Invite(asked) => match &act.invitation {

@@ -1,10 +1,9 @@
-//! Members find deleted and replaced files by name, and undelete them without a freeze.
+//! Members list the versions of a file, and undelete files without a freeze.
 
 use env::{KvRead, StorageError};
-use icu_normalizer::DecomposingNormalizerBorrowed;
-use proto::limits::KEY_BYTES_MAX;
-use proto::wire::{self, ObjectRow, PortalFile, PortalProblem, TenantRow};
-use proto::{BucketId, Level, ObjectKey, TenantId};
+use proto::public::Exposure;
+use proto::wire::{self, ObjectRow, PortalProblem, PortalRefusal, PortalRole, TenantRow};
+use proto::{BucketId, Level, ObjectKey};
 
 use super::PortalResult;
 use crate::db::tables as t;
@@ -15,59 +14,9 @@ use crate::features::undelete::{self, History, find_deleted_since};
 use crate::sites::SiteLayer;
 use crate::tenants::quota::Usage;
 use crate::versions::ObjectEntry;
-use crate::versions::past::departure_ms;
+use crate::versions::past::{arrival_ms, departure_ms};
 
-/// The keys that one page of a search reads, and those that it returns.
-const KEYS_READ: usize = 2_048;
-const FILES_PAGE: usize = 100;
-const VERSIONS_PAGE: usize = 100;
-
-/// The text without letter case and accents. Macs store an accent as a character of its own.
-fn folded(text: &str) -> String {
-    let is_accent = |character: &char| ('\u{300}'..='\u{36f}').contains(character);
-    let plain =
-        DecomposingNormalizerBorrowed::new_nfkd().normalize_iter(text.chars()).filter(|it| !is_accent(it));
-    let plain: String = plain.flat_map(char::to_lowercase).collect();
-    plain.replace('’', "'").replace('\\', "/").replace('œ', "oe").replace('æ', "ae")
-}
-
-pub(super) fn find_files(
-    state: &SiteLayer,
-    kv: &dyn KvRead,
-    tenant: &TenantRow,
-    find: &wire::PortalFindFiles,
-) -> PortalResult<wire::PortalFiles> {
-    let mut position = find.after.clone().unwrap_or_default();
-    if find.words.len().max(position.key.len()) > KEY_BYTES_MAX {
-        return Err(PortalProblem::Invalid.because("the name is longer than any file's").into());
-    }
-    let words = folded(&find.words);
-    let first = position.bucket.clone();
-    let mut page = wire::PortalFiles::default();
-    let mut read = 0;
-    for bucket in state.buckets_of(TenantId(tenant.id)).filter(|bucket| bucket.name >= first) {
-        if bucket.name != position.bucket {
-            position = PortalFile { bucket: bucket.name.clone(), ..Default::default() };
-        }
-        let histories = History::of(state, &tenant.name, &bucket.name, tenant.created_ms);
-        loop {
-            read += 1;
-            if read > KEYS_READ || page.files.len() >= FILES_PAGE {
-                return Ok(wire::PortalFiles { next: Some(position), ..page });
-            }
-            let next = histories.iter().map(|history| history.next_key(kv, b"", &position.key));
-            let Some(key) = next.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().min() else {
-                break;
-            };
-            position.key = key;
-            let path = folded(&format!("{}/{}", bucket.name, String::from_utf8_lossy(&position.key)));
-            if words.split_whitespace().all(|word| path.contains(word)) {
-                page.files.extend(describe(kv, &histories, BucketId(bucket.id), &position)?);
-            }
-        }
-    }
-    Ok(page)
-}
+pub(super) const VERSIONS_PAGE: usize = 100;
 
 pub(super) fn file_versions(
     state: &SiteLayer,
@@ -85,15 +34,23 @@ pub(super) fn file_versions(
     rows.extend(current);
     rows.sort_by_key(|row| std::cmp::Reverse(row.version));
     let next = rows.get(VERSIONS_PAGE).map_or(0, |first_of_next| first_of_next.version + 1);
-    let versions =
-        rows.iter().take(VERSIONS_PAGE).filter(|row| !row.is_marker).map(|row| wire::PortalVersion {
+    let mut page = wire::PortalVersions { next, ..Default::default() };
+    for row in rows.iter().take(VERSIONS_PAGE) {
+        let list = if row.is_marker { &mut page.markers } else { &mut page.versions };
+        list.push(wire::PortalVersion {
             version: row.version,
             size: proto::keys::plain_size(row.size, row.s3.as_ref()),
             modified_ms: row.modified_ms,
             is_current: Some(row.version) == current_version,
             deleted_ms: row.deleted_ms,
+            author: row.author,
+            deleted_by: row.deleted_by,
+            arrived_ms: arrival_ms(row),
+            left_ms: departure_ms(row),
+            is_public: has_public_acl(row),
         });
-    Ok(wire::PortalVersions { versions: versions.collect(), next })
+    }
+    Ok(page)
 }
 
 /// The versions that the undelete would restore now.
@@ -127,6 +84,7 @@ pub(super) fn undelete_for_member(
     state: &mut SiteLayer,
     tx: &mut Tx<'_>,
     tenant: &str,
+    role: PortalRole,
     asked: &wire::PortalUndelete,
     versions: &[wire::Restorable],
 ) -> PortalResult<()> {
@@ -135,6 +93,9 @@ pub(super) fn undelete_for_member(
     check_no_restore(state, tenant)?;
     let id = BucketId(state.bucket(tenant, bucket)?.id);
     check_no_later_settings(state, tx, tenant, asked)?;
+    if role != PortalRole::Administrator {
+        check_stay_private(state, tx, tenant, bucket, versions)?;
+    }
     let comes = versions.iter().fold(Usage::default(), |sum, version| sum.plus(Usage::object(version.size)));
     state.check_quota(id, comes, || {
         versions.iter().try_fold(Usage::default(), |sum, version| {
@@ -174,12 +135,55 @@ fn check_no_later_settings(
     Err(PortalProblem::LaterSettings.because(sentence).into())
 }
 
-fn current(kv: &dyn KvRead, bucket: BucketId, key: &[u8]) -> Result<Option<ObjectRow>, StorageError> {
+/// A file may have been deleted to withdraw it from the public. Only administrators publish, so only they may bring it back.
+fn check_stay_private(
+    state: &SiteLayer,
+    tx: &Tx<'_>,
+    tenant: &str,
+    bucket: &str,
+    versions: &[wire::Restorable],
+) -> PortalResult<()> {
+    let exposure = exposure_of(state, tx, tenant, bucket)?;
+    let histories = History::of(state, tenant, bucket, 0);
+    for wire::Restorable { key, version, .. } in versions {
+        let rows = earlier(&tx.view(), &histories, key, version.saturating_add(1), 1)?;
+        let has_acl = rows.iter().any(|row| row.version == *version && has_public_acl(row));
+        if exposure.covers(key) || (exposure.by_acl && has_acl) {
+            return Err(would_publish().into());
+        }
+    }
+    Ok(())
+}
+
+/// The public part of a bucket, with all single objects of its policy.
+pub(super) fn exposure_of(
+    state: &SiteLayer,
+    tx: &Tx<'_>,
+    tenant: &str,
+    bucket: &str,
+) -> PortalResult<Exposure> {
+    let present = state.bucket_state(tx, tenant, bucket)?.describe(state);
+    Ok(present.map(|bucket| bucket.exposure()).unwrap_or_default())
+}
+
+pub(super) fn would_publish() -> PortalRefusal {
+    PortalProblem::WouldPublish.because("everyone could read the restored file: ask an administrator")
+}
+
+fn has_public_acl(row: &ObjectRow) -> bool {
+    row.s3.as_ref().is_some_and(|facts| facts.is_public)
+}
+
+pub(super) fn current(
+    kv: &dyn KvRead,
+    bucket: BucketId,
+    key: &[u8],
+) -> Result<Option<ObjectRow>, StorageError> {
     row(kv, t::OBJECTS, &t::object_key(bucket, key))
 }
 
 /// The newest older versions, and the newest deleted ones.
-fn earlier(
+pub(super) fn earlier(
     kv: &dyn KvRead,
     histories: &[History],
     key: &[u8],
@@ -191,34 +195,4 @@ fn earlier(
         rows.extend(history.rows(kv, key, before, limit)?);
     }
     Ok(rows)
-}
-
-/// `None` for a key that has nothing to restore.
-fn describe(
-    kv: &dyn KvRead,
-    histories: &[History],
-    bucket: BucketId,
-    file: &PortalFile,
-) -> Result<Option<PortalFile>, StorageError> {
-    let rows = earlier(kv, histories, &file.key, u64::MAX, VERSIONS_PAGE)?;
-    let lost_ms = |row: &ObjectRow| if row.replaced_ms == 0 { departure_ms(row) } else { row.replaced_ms };
-    let Some(changed_ms) = rows.iter().filter(|row| !row.is_marker).map(lost_ms).max() else {
-        return Ok(None);
-    };
-    Ok(Some(PortalFile { exists: current(kv, bucket, &file.key)?.is_some(), changed_ms, ..file.clone() }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A name is found however it is typed.
-    #[test]
-    fn names_are_folded() {
-        for typed in
-            ["Délibération d’Œuvre", "DELIBERATION D'OEUVRE", "De\u{301}libe\u{301}ration\u{a0}d'œuvre"]
-        {
-            assert_eq!(folded(typed), "deliberation d'oeuvre");
-        }
-    }
 }

@@ -61,7 +61,8 @@ pub(crate) fn manage_portal(
 fn change_roster(tx: &Tx<'_>, roster: &mut PortalRoster, order: Order, level: proto::Level) -> Result<Entry> {
     let operator = tx.caller.clone().unwrap_or_default().identity;
     match order {
-        Order::Invite(invitation) => {
+        Order::Invite(mut invitation) => {
+            roster::drop_later_role(&mut invitation.role, level);
             let entry = Entry::of_invitation(&invitation);
             roster::invite(roster, invitation, &operator, tx.now, level)?;
             Ok(entry)
@@ -72,10 +73,13 @@ fn change_roster(tx: &Tx<'_>, roster: &mut PortalRoster, order: Order, level: pr
             Ok(entry)
         }
         Order::RevokeSinceMs(since_ms) => Ok(revoke(roster, since_ms, tx.now)),
-        Order::AddDeveloper(member) => add_developer(
-            roster,
-            PortalMember { invited_by: operator, joined_ms: tx.now.as_millis(), ..member },
-        ),
+        Order::AddDeveloper(mut member) => {
+            roster::drop_later_role(&mut member.role, level);
+            add_developer(
+                roster,
+                PortalMember { invited_by: operator, joined_ms: tx.now.as_millis(), ..member },
+            )
+        }
     }
 }
 

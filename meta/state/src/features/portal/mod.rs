@@ -7,7 +7,10 @@
 //! | [`sessions`] | sign-in and sign-out; an ID token works once |
 //! | [`acts`] | the changes that members make |
 //! | [`buckets`] | their buckets and settings |
-//! | [`files`] | the search for lost files, and their undelete |
+//! | [`search`] | the search for lost files |
+//! | [`files`] | their versions, and their undelete |
+//! | [`copies`] | the restore of a version under a new name |
+//! | [`authors`] | the changes and the losses of each author, and the restore by author |
 //! | [`manage`] | the changes that operators make |
 //! | [`events`] | the audit records, and the history that a tenant sees |
 //! | [`usage`] | one sample of a tenant's usage for each day |
@@ -18,12 +21,15 @@
 //! and therefore the freeze, too.
 
 mod acts;
+mod authors;
 mod buckets;
+mod copies;
 mod events;
 mod files;
 mod manage;
 mod roster;
 pub(super) mod rows;
+mod search;
 mod sessions;
 mod usage;
 pub(crate) mod views;

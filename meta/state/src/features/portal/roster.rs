@@ -64,6 +64,14 @@ pub(super) fn name_of<'a>(roster: &'a PortalRoster, id: &str) -> Option<&'a str>
     all.find_map(|(own, name)| (own == id).then_some(name))
 }
 
+/// A leader of an earlier release proposes a role that it does not know, and refuses it as missing. All servers must write the same
+/// record of that refusal. So an invitation does not raise the level of its command, which would be refused with another code.
+pub(super) fn drop_later_role(role: &mut i32, level: Level) {
+    if *role == i32::from(PortalRole::Restorer) && level < PortalRole::Restorer.level() {
+        *role = PortalRole::Unspecified.into();
+    }
+}
+
 /// Checks that the roster can take another person.
 pub(super) fn check_new(
     roster: &PortalRoster,

@@ -134,7 +134,7 @@ fn join(
         .find(|it| it.id == asked.id && asked.proof.len().max(asked.email.len()) <= FIELD_BYTES_MAX);
     let member = invitation.ok_or_else(PortalRefusal::bad_invitation)?.accepted_by(session.account.clone());
     if let Some(earlier) = member_of(roster, session) {
-        if earlier.role() >= member.role() {
+        if earlier.role().includes(member.role()) {
             return Err(PortalProblem::AlreadyExists
                 .because("this account is a member already: sign in without the invitation"));
         }

@@ -10,13 +10,14 @@ use proto::wire::portal_request::Call;
 use proto::wire::{self, PortalMember, PortalPeople, PortalRoster, PortalSession};
 use proto::{TenantId, Timestamp};
 
+use super::search::Search;
 use super::sessions::{Visit, member_of};
-use super::{PortalResult, events, rows, settled};
+use super::{PortalResult, authors, copies, events, rows, settled};
 use crate::db::error::{Result, invalid};
 use crate::db::tables as t;
 use crate::db::tx::{decode, for_each_row, row};
 use crate::features::portal::acts::{check_own_past, own_key};
-use crate::features::portal::files::{file_versions, find_files, plan_undelete};
+use crate::features::portal::files::{file_versions, plan_undelete};
 use crate::features::portal::sessions::visit;
 use crate::features::portal::usage::usage_by_day;
 use crate::features::restore::plan_restore;
@@ -97,7 +98,7 @@ fn view(
 ) -> PortalResult<Answer> {
     let tenant = state.tenant(&roster.tenant)?;
     if call.level() > state.level() {
-        return Err(wire::PortalRefusal::needs_upgrade().into());
+        return Err(wire::PortalRefusal::needs_level(call.level()).into());
     }
     Ok(match call {
         Call::Bucket(name) => {
@@ -105,7 +106,16 @@ fn view(
             let list = wire::ListBuckets { tenant: roster.tenant, bucket: name.clone() };
             Answer::Bucket(list_buckets(state, kv, &list)?.buckets.pop().unwrap_or_default())
         }
-        Call::FindFiles(find) => Answer::Files(find_files(state, kv, tenant, find)?),
+        Call::FindFiles(find) => Answer::Files(Search::of_words(find)?.run(state, kv, tenant)?),
+        Call::SearchFiles(search) => Answer::Files(Search::of_stems(search)?.run(state, kv, tenant)?),
+        Call::CopyVersion(copy) => Answer::Restorable(copies::plan_copy(state, kv, &tenant.name, copy)?),
+        Call::Authors(list) => Answer::Authors(authors::list_authors(state, kv, &tenant.name, &list.ids)?),
+        Call::Changes(list) => Answer::Changes(authors::list_changes(state, kv, &tenant.name, list)?),
+        Call::Losses(_) => Answer::Losses(authors::losses(state, kv, tenant, now)?),
+        Call::PreviewUndo(undo) => {
+            let restore = Some(authors::restore_for(state, kv, &tenant.name, undo)?);
+            Answer::Preview(plan_restore(state, kv, wire::PlanRestore { restore, progress }, now)?)
+        }
         Call::Versions(list) => Answer::Versions(file_versions(state, kv, tenant, list)?),
         Call::PreviewUndelete(undelete) | Call::Undelete(undelete) => {
             Answer::Restorable(plan_undelete(state, kv, tenant, undelete)?)
@@ -130,6 +140,9 @@ fn view(
             check_own_past(state, &tenant.name, restore.as_of_ms)?;
             let plan = wire::PlanRestore { restore: Some(restore.of(&tenant.name, state.level())), progress };
             Answer::Preview(plan_restore(state, kv, plan, now)?)
+        }
+        Call::Invite(invite) if invite.role().level() > state.level() => {
+            return Err(wire::PortalRefusal::needs_level(invite.role().level()).into());
         }
         Call::ReplaceKey(replace) if own_key(state, &tenant.name, &replace.id)?.suspended_ms != 0 => {
             return Err(wire::PortalProblem::Forbidden
