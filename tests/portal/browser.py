@@ -43,6 +43,73 @@ class Journey:
         self.clean_up_and_sign_out()
         self.assertFalse(self.browser.violations, "\n".join(self.browser.violations))
 
+    def test_an_intruder_is_undone_and_a_secretary_gets_her_file(self):
+        self.tenant += "-centre"
+        site().new_tenant(self.tenant)
+        self.browser = Keyboard(site().dir / "downloads")
+        self.addCleanup(self.browser.driver.quit)
+        server, reception = (self.new_program(description) for description in ["Serveur de la mairie", "Poste de l’accueil"])
+        names = [f"Conseil/2026/Délibération {number}.odt" for number in range(120)]
+        for bucket in ["documents", BUCKET]:
+            server.create_bucket(Bucket=bucket)
+        for program, written, content in [(server, names, b"good" * 900), (reception, [*names, "LISEZ-MOI.txt"], b"bad"), (server, names[:2], b"edited")]:
+            for name in written:
+                program.put_object(Bucket="documents", Key=name, Body=content)
+
+        self.sign_in()
+        self.undo_the_intruder()
+        self.assertEqual([server.get_object(Bucket="documents", Key=name)["Body"].read(4) for name in names[:3]], [b"edit", b"edit", b"good"])
+        site().clusterctl("thaw", self.tenant)
+        self.declare_a_routine()
+        self.restore_a_copy()
+        self.assertEqual(server.list_objects_v2(Bucket="documents", Prefix="Conseil/2026/Délibération 0 (version")["KeyCount"], 1)
+        self.assertFalse(self.browser.violations, "\n".join(self.browser.violations))
+
+    def new_program(self, description):
+        key = site().json("--tenant", self.tenant, "s3", "key", "add", "--description", description)
+        return s3(key["id"], key["secret"])
+
+    def undo_the_intruder(self):
+        self.go("Emergency", "Urgence", audit="alarm")
+        self.assert_shown("in documents, probably since", "dans documents, probablement depuis")
+        self.go("See the losses", "Voir l’évolution", audit="losses")
+        self.go("Poste de l’accueil", "Poste de l’accueil", audit="author")
+        self.go("Emergency", "Urgence")
+        self.go("Freeze the storage", "Geler le stockage")
+        self.go("Freeze now", "Geler maintenant")
+        self.go("Undo their changes", "Annuler leurs modifications")
+        self.browser.fill(self.say("Choose the authors", "Choisir les auteurs"), Keys.ENTER)
+        self.browser.audit("undo-choices")
+        self.go("Show the preview", "Afficher l’aperçu", audit="undo")
+        self.assert_shown("The moment is a guess", "Le moment est une estimation")
+        self.go("Start the restore", "Lancer la restauration")
+        eventually("the restore ends", lambda: self.say("Finished", "Terminée") in self.browser.text() or self.go("Refresh", "Actualiser"))
+        self.browser.audit("undone")
+
+    def declare_a_routine(self):
+        self.go("Buckets", "Compartiments")
+        self.go(f"Settings {BUCKET}", f"Réglages {BUCKET}")
+        self.browser.fill("pruned", "14")
+        self.browser.fill("alarm-usual", Keys.DOWN)
+        self.browser.fill("percent", "50")
+        self.go("Save Routine", "Enregistrer Habitudes", audit="routine")
+        self.assert_shown("files older than 14 days", "les fichiers de plus de 14 jours")
+
+    def restore_a_copy(self):
+        browser = self.browser
+        browser.driver.execute_cdp_cmd("Network.clearBrowserCookies", {})
+        browser.driver.get(site().invite(self.tenant, "Hélène Petit", "restorer")["link"] + self.say("&lang=en", "&lang=fr"))
+        self.go("Accept", "Accepter")
+        browser.fill("account", f"helene.{self.tenant}")
+        browser.follow("Log in", "Hélène Petit")
+        browser.fill("q", "budget")
+        self.go("Search", "Rechercher", audit="nothing-found")
+        browser.fill("q", "délibérations 0.odt")
+        browser.fill("in", Keys.DOWN)
+        self.go("Search", "Rechercher", audit="found")
+        self.go("Restore the file", "Restaurer le fichier", audit="file-history")
+        self.go("Restore as a copy", "Restaurer une copie", audit="copy")
+
     def go(self, english, french, audit=None):
         self.browser.follow(self.say(english, french))
         if audit:
@@ -103,7 +170,7 @@ class Journey:
         self.go("Overview", "Vue d’ensemble")
         self.browser.fill("q", "etat civil")
         self.go("Search", "Rechercher", audit="files")
-        self.go("registre-1.pdf", "registre-1.pdf", audit="versions")
+        self.go("Restore the file", "Restaurer le fichier", audit="versions")
         self.go("Restore", "Restaurer")
         self.assert_shown("The file is restored", "Le fichier est restauré")
         self.assertEqual(program.get_object(Bucket=BUCKET, Key=name)["Body"].read(), FILES[name])

@@ -107,9 +107,9 @@ class Forms(unittest.TestCase):
         for name in names:
             program.put_object(Bucket="files", Body=b"good", **name)
         moment()
-        program.delete_objects(Bucket="files", Delete={"Objects": names})
+        client(self.person.new_key()).delete_objects(Bucket="files", Delete={"Objects": names})
         self.person.get("").expect(text="Many files were deleted or replaced")
-        proposed = self.person.get("emergency/restore").fields
+        proposed = self.person.get("emergency/restore").expect(text="a guess").fields
         preview = self.person.post("emergency/preview", **{**proposed, "bucket": "files", "mode": "copy", "into": "copy"})
         self.person.post("emergency/restore", **preview.expect(text="Files to restore 101").fields).expect(303)
         eventually("the restore ends", lambda: "Finished" in self.person.get("emergency").text)

@@ -16,6 +16,8 @@ FLAGS = "--headless --hide-scrollbars --disable-gpu --disable-quic --disable-dev
 RULES = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]
 # WCAG asks that a page fits into 320 pixels.
 WIDTHS = {"phone": 320, "desktop": 1280}
+# Pictures have the widths of a usual phone and a small laptop.
+PICTURE_WIDTHS = {"phone": 375, "desktop": 1200}
 TABS_MAX = 80
 FOCUS = """const focused = document.activeElement;
     const label = focused === document.body ? "" : focused.textContent;
@@ -80,15 +82,19 @@ class Keyboard:
     def value(self, name):
         return self.look("return document.getElementById(arguments[0]).value", name)
 
+    def resize(self, width):
+        self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", dict(width=width, height=800, deviceScaleFactor=1, mobile=False))
+
     def audit(self, name):
         """Runs axe-core at both widths. With CADOLE_SCREENSHOTS, it also saves pictures in that directory."""
         self.look(self.axe)
         for device, width in WIDTHS.items():
-            self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", dict(width=width, height=800, deviceScaleFactor=1, mobile=False))
+            self.resize(width)
             view = f"{name}-{self.look('return document.documentElement.lang')}-{device}"
             passes, violations, overflow = self.look(AUDIT, RULES)
             assert passes, f"axe-core has checked nothing in {view}"
             self.violations += [f"{view}: {violation}" for violation in violations + ["it scrolls sideways"] * (overflow > 0)]
             if directory := os.environ.get("CADOLE_SCREENSHOTS"):
+                self.resize(PICTURE_WIDTHS[device])
                 picture = self.driver.execute_cdp_cmd("Page.captureScreenshot", {"captureBeyondViewport": True})
                 pathlib.Path(directory, f"{view}.png").write_bytes(base64.b64decode(picture["data"]))

@@ -3,13 +3,15 @@
 import datetime
 import pathlib
 import re
+import time
 import unittest
 
 from harness import eventually, moment, s3, site
-from visitor import SESSION, Visitor
+from visitor import SESSION, Visitor, query
 
-MEMBERS_PAGES = ["", "export", "files", "buckets", "keys", "people", "history", "emergency", "emergency/freeze"]
+MEMBERS_PAGES = ["", "export", "files", "buckets", "keys", "people", "history", "emergency", "emergency/freeze", "emergency/losses"]
 FREEZE = "emergency/freeze"
+RESTORERS_FORMS = ["files/copy", "files/versions", "files/folder"]
 
 
 class Town:
@@ -26,26 +28,30 @@ class Town:
             program.put_object(Bucket="files", Key=name)
             program.delete_object(Bucket="files", Key=name)
         lost = "files/versions?bucket=files&key=61"
-        version = re.search(r'name="version" value="(\d+)', self.administrator.get(lost).body)[1]
+        history = self.administrator.get(lost)
+        version = re.search(r'name="version" value="(\d+)', history.body)[1]
+        author = query(history.link("history/author"))["id"]
         person = site().invite(self.name, "Invited", "member")["id"]
         restore = {**moment(), "bucket": "files", "mode": "keep"}
         self.administrators_pages = [
             *["buckets/new", "buckets/versioning?name=files", "keys/new", f"keys/replace?id={key}", f"keys/remove?id={key}"],
             *["people/invite", f"people/remove?id={person}", "emergency/preview", "emergency/restore"],
-            *[f"buckets/{page}?name=files" for page in ["settings", "keep", "cors", "public", "delete"]],
-            *[lost, "files/folder?bucket=files"],
+            *[f"buckets/{page}?name=files" for page in ["settings", "keep", "cors", "public", "routine", "delete"]],
+            *[lost, lost.replace("versions", "copy"), "files/folder?bucket=files", f"history/author?id={author}", "emergency/undo"],
         ]
         self.pages = MEMBERS_PAGES + self.administrators_pages
         self.forms = {
             "export": {"by": "bucket"},
             "buckets/new": {"name": "second", "protection": "lock"},
             "buckets/delete": {"name": "second"},
+            "files/copy": {"bucket": "files", "key": "61", "version": version},
             "files/versions": {"bucket": "files", "key": "61", "version": version},
             "files/folder": {"bucket": "files"},
             "buckets/versioning": {"name": "files"},
             "buckets/keep": {"name": "files", "keep": "90"},
             "buckets/cors": {"name": "files", "origins": "*"},
             "buckets/public": {"name": "files", "public": "programs"},
+            "buckets/routine": {"name": "files", "pruned": "14", "alarm": "usual"},
             "keys/new": {"description": "second", "access": "read", "days": 1},
             "keys/replace": {"id": key, "days": 365},
             "keys/remove": {"id": key},
@@ -54,6 +60,7 @@ class Town:
             FREEZE: {},
             "emergency/preview": restore,
             "emergency/restore": restore,
+            "emergency/undo": {"chosen": "yes", f"by-{author}": "yes", "since": int(time.time() * 1000)},
         }
 
     def state(self):
@@ -70,6 +77,7 @@ class Allowed(unittest.TestCase):
         records = lambda: sum("Camille Martin" in line for line in site().clusterctl("audit", "export").splitlines())
         recorded = records()
         for path, fields in town.forms.items():
+            eventually("no restore runs", lambda: "Running" not in town.administrator.get("emergency").expect().text)
             page = town.administrator.post(path, **fields)
             self.assertIn(page.status, [200, 303], page.text)
             before, recorded = recorded, records()
@@ -80,6 +88,16 @@ class Allowed(unittest.TestCase):
             person = Visitor.invited(site().new_tenant(), role, second_factor=False)
             person.post(FREEZE).expect(303)
             person.get("").expect(text="The storage is frozen")
+
+    def test_a_restorer_may_only_restore_files(self):
+        town = Town()
+        secretary = Visitor.invited(town.name, "restorer", second_factor=False)
+        forbidden = {path for path in town.administrators_pages if not path.startswith("files/")}
+        for path in town.pages:
+            page = secretary.get(path).expect(403 if path in forbidden else 200)
+            self.assertFalse({link.removeprefix(f"/tenants/{town.name}/") for link in page.links} & forbidden, path)
+        for path, fields in town.forms.items():
+            secretary.post(path, **fields).expect(303 if path in [*RESTORERS_FORMS, FREEZE] else 403)
 
     def test_a_person_has_a_role_in_each_tenant(self):
         first, second = site().new_tenant(), site().new_tenant()

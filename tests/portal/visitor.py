@@ -26,7 +26,7 @@ class Page(html.parser.HTMLParser):
         self.tags.add(tag)
         if tag == "a":
             self.links.append(attributes.get("href", ""))
-        elif tag == "input" and (attributes.get("type") != "radio" or "checked" in attributes):
+        elif tag == "input" and (attributes.get("type") not in ["radio", "checkbox"] or "checked" in attributes):
             self.fields[attributes.get("name")] = attributes.get("value", "")
         elif tag == "textarea":
             self.textarea = attributes["id"]

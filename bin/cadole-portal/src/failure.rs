@@ -39,9 +39,10 @@ impl Failure {
             Self::Refused(P::BadToken | P::TicketEnded, _) => StatusCode::UNAUTHORIZED,
             Self::ForeignForm
             | Self::UnknownAccount(_)
-            | Self::Refused(P::NotAMember | P::BadInvitation | P::Forbidden | P::SecondFactorMissing, _) => {
-                StatusCode::FORBIDDEN
-            }
+            | Self::Refused(
+                P::NotAMember | P::BadInvitation | P::Forbidden | P::SecondFactorMissing | P::WouldPublish,
+                _,
+            ) => StatusCode::FORBIDDEN,
             Self::Refused(P::RateLimited, _) => StatusCode::TOO_MANY_REQUESTS,
             Self::Refused(P::NotFound, _) => StatusCode::NOT_FOUND,
             Self::Refused(..) => StatusCode::CONFLICT,
@@ -150,6 +151,12 @@ pub(crate) fn explain(problem: PortalProblem, l: Language) -> (&'static str, &'s
         PortalProblem::RestoreRunning => l.pick(
             ("A restore is running already", "Wait until it has ended."),
             ("Une restauration est déjà en cours", "Attendez qu’elle soit terminée.")),
+        PortalProblem::WouldPublish => l.pick(
+            ("This would make a file public", "Everyone on the Internet could read it, so only an administrator may restore it. Ask one."),
+            ("Un fichier deviendrait public", "Tout Internet pourrait le lire : seul un administrateur peut le restaurer. Adressez-vous à l’un d’eux.")),
+        PortalProblem::NotEncrypted => l.pick(
+            ("This version cannot be copied", "It is not encrypted, and each new file has to be. You can still restore it in place."),
+            ("Cette version ne peut pas être copiée", "Elle n’est pas chiffrée, alors que tout nouveau fichier doit l’être. Vous pouvez toujours la restaurer sur place.")),
         PortalProblem::LaterSettings => l.pick(
             ("The bucket’s settings have changed since that moment", "A newer setting would delete, lock or publish the restored files, and an intruder may have made it. Nothing was restored. Restore into a new bucket instead, or contact support."),
             ("Les réglages du compartiment ont changé depuis ce moment", "Un réglage plus récent supprimerait, verrouillerait ou publierait les fichiers restaurés, et il peut venir d’un intrus. Rien n’a été restauré. Restaurez plutôt dans un nouveau compartiment, ou contactez l’assistance.")),

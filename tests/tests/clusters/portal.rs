@@ -37,6 +37,12 @@ fn an_ordinary_day_needs_no_operator() {
     run(&["ordinary_day"]);
 }
 
+/// A restorer gets a file back, and an administrator undoes the changes of one key.
+#[test]
+fn members_see_and_undo_authors() {
+    run(&["authors"]);
+}
+
 /// With `cadoled dev --vault`, the pages show the age of the copy.
 #[test]
 #[ignore = "nightly: it starts a second site, and waits for a recovery point"]

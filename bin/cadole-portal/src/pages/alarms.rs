@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use proto::wire::{KeyNotice, LedgerStatus, MassDeletion, PortalProblem};
 
-use super::{Page, history, keys, overview};
+use super::{Page, authors, keys, overview};
 use crate::failure::explain;
 use crate::language::{DAY_MS, tr};
 use crate::view::elements::{Tone, name, notice};
@@ -35,9 +35,8 @@ pub(super) fn on_each_page(page: &Page<'_>) -> Markup {
 /// All alarms, or the statement that there is none.
 pub(super) fn all(page: &Page<'_>) -> Markup {
     let l = page.language;
-    let deletion = page.ledger.alarm.as_ref().map(|alarm| mass_deletion(page, alarm));
     let keys = page.overview.key_notices.iter().map(|key| ending_key(page, key));
-    let alarms: Vec<_> = [deletion, refused_writes(page), full_quota(page), late_vault(page)]
+    let alarms: Vec<_> = [mass_deletion(page), refused_writes(page), full_quota(page), late_vault(page)]
         .into_iter()
         .flatten()
         .chain(page.overview.full_buckets.iter().map(|bucket| full_bucket(page, bucket)))
@@ -54,22 +53,51 @@ pub(super) fn all(page: &Page<'_>) -> Markup {
     }
 }
 
-pub(super) fn mass_deletion(page: &Page<'_>, alarm: &MassDeletion) -> Markup {
+/// The alarm for lost files, with each suspect.
+pub(super) fn mass_deletion(page: &Page<'_>) -> Option<Markup> {
     let l = page.language;
-    let (since, files, size) =
-        (page.time(alarm.began_ms), l.count(alarm.versions, "file", "fichier"), l.bytes(alarm.bytes));
-    let body = html! {
-        (tr!(l, "Since {since}: {files} ({size}). Main source: ", "Depuis le {since} : {files} ({size}). Origine principale : "))
-        (history::actor(l, alarm.actor.as_ref())) ". "
-        @if !page.is_frozen() {
-            a href=(page.url("emergency/freeze")) { (l.pick("If you did not expect this, freeze the storage.", "Si ce n’était pas prévu, gelez le stockage.")) }
+    let suspects = page.ledger.alarms();
+    if suspects.is_empty() {
+        return None;
+    }
+    Some(html! {
+        div.notice.(Tone::Bad) {
+            strong { (l.pick("Many files were deleted or replaced", "De nombreux fichiers ont été supprimés ou remplacés")) }
+            ul { @for alarm in suspects { li { (suspect(page, alarm)) } } }
+            p { (l.pick(
+                "The beginning is only a guess: an attack may have begun earlier, and more slowly.",
+                "Le début n’est qu’une estimation : une attaque a pu commencer plus tôt, et plus lentement.",
+            )) }
+            div.row {
+                @if !page.is_frozen() {
+                    a href=(page.url("emergency/freeze")) { (l.pick("If you did not expect this, freeze the storage.", "Si ce n’était pas prévu, gelez le stockage.")) }
+                }
+                @if page.has_authors() {
+                    a href=(page.url("emergency/losses")) { (l.pick("See the losses over time", "Voir l’évolution des pertes")) }
+                }
+            }
         }
-    };
-    notice(
-        Tone::Bad,
-        l.pick("Many files were deleted or replaced", "De nombreux fichiers ont été supprimés ou remplacés"),
-        body,
-    )
+    })
+}
+
+fn suspect(page: &Page<'_>, alarm: &MassDeletion) -> Markup {
+    let l = page.language;
+    let since = page.time(alarm.began_ms);
+    let files = l.count(alarm.versions, "file", "fichier");
+    let size = l.bytes(alarm.bytes);
+    html! {
+        (authors::linked(page, &alarm.author()))
+        div {
+            (files) " (" (size) ")"
+            @if !alarm.bucket.is_empty() { (l.pick(" in ", " dans ")) strong { (name(&alarm.bucket)) } }
+            @else if !page.ledger.suspects.is_empty() { (l.pick(" in several buckets", " dans plusieurs compartiments")) }
+            (tr!(l, ", probably since {since}.", ", probablement depuis le {since}."))
+            @if (1..alarm.began_ms).contains(&alarm.prepared_ms) {
+                @let prepared = page.time(alarm.prepared_ms);
+                (tr!(l, " This author had weakened a protection on {prepared}.", " Cet auteur avait affaibli une protection le {prepared}."))
+            }
+        }
+    }
 }
 
 fn refused_writes(page: &Page<'_>) -> Option<Markup> {

@@ -6,7 +6,7 @@ use proto::wire::portal_request::Call;
 use proto::wire::{Bucket, PortalCors, PortalSetBucket, Versioning};
 use reqwest::Url;
 
-use super::{Page, buckets, publishing, settings};
+use super::{Page, buckets, publishing, routine, settings};
 use crate::language::{DAY_MS, tr};
 use crate::view::elements::{facts, name};
 use crate::view::form;
@@ -22,6 +22,9 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
         }
         (section(page, l.pick("Public access", "Accès public"), "buckets/public", &publishing::fields(page, &bucket)))
         (section(page, l.pick("Use by web sites (CORS)", "Utilisation par des sites web (CORS)"), "buckets/cors", &origins(page, &bucket)))
+        @if page.has_authors() {
+            (section(page, l.pick("Routine and alarm", "Habitudes et alerte"), "buckets/routine", &routine::fields(page, &bucket)))
+        }
         div.row {
             a href=(page.url("buckets")) { (l.pick("Back to the buckets", "Retour aux compartiments")) }
             a href=(page.url_with("buckets/delete", "name", &bucket.name)) { (l.pick("Delete this bucket", "Supprimer ce compartiment")) }

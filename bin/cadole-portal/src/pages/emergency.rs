@@ -12,9 +12,14 @@ use crate::web::response::{Outcome, Response};
 pub(super) async fn show(page: &Page<'_>) -> Outcome {
     let restores = restore::latest(page).await?;
     Ok(page.section(&html! {
-        @if let Some(alarm) = &page.ledger.alarm { (alarms::mass_deletion(page, alarm)) }
+        @if let Some(alarm) = alarms::mass_deletion(page) { (alarm) }
         @if page.ledger.alarm.is_none() && !page.is_frozen() && page.has_self_service() {
-            p { a href=(page.url("files")) { (page.language.pick("A few lost files come back without a freeze.", "Quelques fichiers perdus se retrouvent sans gel.")) } }
+            div.row {
+                a href=(page.url("files")) { (page.language.pick("A few lost files come back without a freeze.", "Quelques fichiers perdus se retrouvent sans gel.")) }
+                @if page.has_authors() {
+                    a href=(page.url("emergency/losses")) { (page.language.pick("See the losses over time", "Voir l’évolution des pertes")) }
+                }
+            }
         }
         // Until the freeze, its button comes first.
         @if page.is_frozen() { (restores) (steps(page)) } @else { (steps(page)) (restores) }
@@ -79,14 +84,38 @@ fn steps(page: &Page<'_>) -> Markup {
             }
             li.card {
                 h2 { (l.pick("Restore the files", "Restaurer les fichiers")) }
-                p { (l.pick(
-                    "An administrator can bring the files back to their state before the attack. A preview first shows what would change.",
-                    "Un administrateur peut remettre les fichiers dans leur état d’avant l’attaque. Un aperçu montre d’abord ce qui changerait.",
-                )) }
-                @if page.administers() {
-                    a.button.secondary[!page.is_frozen()] href=(page.url("emergency/restore")) { (l.pick("Prepare a restore", "Préparer une restauration")) }
-                }
+                @if page.ledger.advised_undo().is_some() { (undo_step(page)) } @else { (restore_step(page)) }
             }
+        }
+    }
+}
+
+/// The alarm knows the suspects, so only their changes have to go.
+fn undo_step(page: &Page<'_>) -> Markup {
+    let l = page.language;
+    html! {
+        p { (l.pick(
+            "An administrator can undo the changes of the authors whom the alarm names. Everyone else’s work stays. A preview first shows what would change.",
+            "Un administrateur peut annuler les modifications des auteurs que l’alerte désigne. Le travail des autres est conservé. Un aperçu montre d’abord ce qui changerait.",
+        )) }
+        @if page.administers() {
+            div.row {
+                a.button.secondary[!page.is_frozen()] href=(page.url("emergency/undo")) { (l.pick("Undo their changes", "Annuler leurs modifications")) }
+                a href=(page.url("emergency/restore")) { (l.pick("Or go back to a moment, for all authors", "Ou revenir à un moment donné, pour tous les auteurs")) }
+            }
+        }
+    }
+}
+
+fn restore_step(page: &Page<'_>) -> Markup {
+    let l = page.language;
+    html! {
+        p { (l.pick(
+            "An administrator can bring the files back to their state before the attack. A preview first shows what would change.",
+            "Un administrateur peut remettre les fichiers dans leur état d’avant l’attaque. Un aperçu montre d’abord ce qui changerait.",
+        )) }
+        @if page.administers() {
+            a.button.secondary[!page.is_frozen()] href=(page.url("emergency/restore")) { (l.pick("Prepare a restore", "Préparer une restauration")) }
         }
     }
 }

@@ -23,12 +23,11 @@ const FIELDS: [&str; 5] = ["bucket", "key", "date", "time", "after"];
 
 /// The files of one step, and the key after which the next step begins.
 async fn step(page: &Page<'_>, is_preview: bool) -> Result<FindDeletedReply, Failure> {
-    let has_moment = page.visit.fields.has("date") || page.visit.fields.has("time");
     let mut undelete = PortalUndelete {
         bucket: page.entry("bucket").to_owned(),
         path: files::key(page, "key")?.into(),
         version: 0,
-        as_of_ms: if has_moment { restore::moment(page)? } else { 0 },
+        as_of_ms: if restore::has_moment(page) { restore::moment(page)? } else { 0 },
         after_key: files::key(page, "after")?.into(),
     };
     let mut versions = Vec::new();
@@ -49,7 +48,7 @@ async fn step(page: &Page<'_>, is_preview: bool) -> Result<FindDeletedReply, Fai
 }
 
 pub(super) async fn preview(page: &Page<'_>) -> Outcome {
-    page.require_self_service()?;
+    page.require_restorer()?;
     let l = page.language;
     let path = files::key(page, "key")?;
     let bucket = buckets::one(page, page.entry("bucket")).await?;

@@ -6,6 +6,7 @@ use proto::wire::portal_request::Call;
 use proto::wire::{Activity, Actor, PortalEvent, PortalListHistory, PortalProblem, Quantity};
 
 use super::Page;
+use super::authors::{Authors, member_name};
 use crate::failure::explain;
 use crate::gateways::unexpected;
 use crate::language::Language;
@@ -20,15 +21,26 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     };
     // The events already show the changes of settings.
     history.activity.retain(|hour| [hour.put, hour.lost].iter().flatten().any(|files| files.versions > 0));
-    let columns = l.pick(["Action", "By", "Time"], ["Action", "Par", "Date"]);
+    let actors = history
+        .activity
+        .iter()
+        .map(|hour| &hour.actor)
+        .chain(history.events.iter().map(|event| &event.actor));
+    let ids = Vec::from_iter(actors.flatten().map(Actor::author_id));
+    let authors = Authors::read(page, ids).await?;
     Ok(page.section(&html! {
         div.row { p { (l.pick("Who did what in your storage, the newest first.", "Qui a fait quoi dans votre stockage, du plus récent au plus ancien.")) } }
-        @if !history.activity.is_empty() { (activity(page, &history.activity)) }
-        (table("Actions", columns, history.events.iter().map(|event| row(page, event))))
+        @if !history.activity.is_empty() { (activity(page, &history.activity, &authors)) }
+        (events(page, &history.events, &authors))
         @if history.next != 0 {
             a href=(page.url_with("history", "before", &history.next.to_string())) { (l.pick("Older actions", "Actions plus anciennes")) }
         }
     }))
+}
+
+pub(super) fn events(page: &Page<'_>, events: &[PortalEvent], authors: &Authors) -> Markup {
+    let columns = page.language.pick(["Action", "By", "Time"], ["Action", "Par", "Date"]);
+    table("Actions", columns, events.iter().map(|event| row(page, event, authors)))
 }
 
 pub(super) fn actor(l: Language, actor: Option<&Actor>) -> Markup {
@@ -50,16 +62,16 @@ pub(super) fn identity(l: Language, identity: &str) -> Markup {
         None if identity == proto::wire::Actor::RESTORE => {
             html! { (l.pick("A restore", "Une restauration")) }
         }
-        None => name(identity),
+        None => name(member_name(identity).as_deref().unwrap_or(identity)),
     }
 }
 
-fn activity(page: &Page<'_>, hours: &[Activity]) -> Markup {
+fn activity(page: &Page<'_>, hours: &[Activity], authors: &Authors) -> Markup {
     let l = page.language;
     let title = l.pick("Activity of programs, by the hour", "Activité des logiciels, heure par heure");
     let columns = l.pick(
-        ["From", "By", "Written", "Deleted or replaced"],
-        ["À partir du", "Par", "Écrits", "Supprimés ou remplacés"],
+        ["From", "By", "Bucket", "Written", "Deleted or replaced"],
+        ["À partir du", "Par", "Compartiment", "Écrits", "Supprimés ou remplacés"],
     );
     let quantity = |quantity: Option<Quantity>| {
         let Quantity { versions, bytes } = quantity.unwrap_or_default();
@@ -70,12 +82,13 @@ fn activity(page: &Page<'_>, hours: &[Activity]) -> Markup {
             (quantity(hour.lost))
             @if hour.first_loss_ms != 0 { small { (l.pick("from ", "à partir du ")) (page.time(hour.first_loss_ms)) } }
         };
-        [html! { (page.time(hour.first_ms)) }, actor(l, hour.actor.as_ref()), quantity(hour.put), lost]
+        let bucket = html! { @if !hour.bucket.is_empty() { (name(&hour.bucket)) } };
+        [html! { (page.time(hour.first_ms)) }, authors.show_actor(page, hour.actor.as_ref()), bucket, quantity(hour.put), lost]
     });
     html! { details.card { summary { (title) } (table(title, columns, rows)) } }
 }
 
-fn row(page: &Page<'_>, event: &PortalEvent) -> [Markup; 3] {
+fn row(page: &Page<'_>, event: &PortalEvent, authors: &Authors) -> [Markup; 3] {
     let l = page.language;
     let action = html! {
         (act(l, &event.act))
@@ -85,7 +98,11 @@ fn row(page: &Page<'_>, event: &PortalEvent) -> [Markup; 3] {
             details.detail { summary { (l.pick("Detail", "Détail technique")) } small lang="en" { (name(&event.detail)) } }
         }
     };
-    let by = if event.person.is_empty() { actor(l, event.actor.as_ref()) } else { name(&event.person) };
+    let by = if event.person.is_empty() {
+        authors.show_actor(page, event.actor.as_ref())
+    } else {
+        name(&event.person)
+    };
     [action, by, html! { (page.time(event.time_ms)) }]
 }
 
@@ -102,6 +119,11 @@ fn act(l: Language, act: &str) -> &str {
         "thaw" => l.pick("End of the freeze", "Levée du gel"),
         "restore" => l.pick("Restore", "Restauration"),
         "undelete" => l.pick("Restore of files", "Restauration de fichiers"),
+        "copy-version" => l.pick("Restore of a copy", "Restauration d’une copie"),
+        "undo" => l.pick("Undoing of changes", "Annulation de modifications"),
+        "set-routine" => {
+            l.pick("Change of a bucket’s routine", "Modification des habitudes d’un compartiment")
+        }
         "create-bucket" => l.pick("Creation of a bucket", "Création d’un compartiment"),
         "enable-versioning" => l.pick("Start of versioning", "Activation du versionnage"),
         "set-bucket" => l.pick("Change of a bucket", "Modification d’un compartiment"),

@@ -4,11 +4,11 @@ use maud::{Markup, html};
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
 use proto::wire::{
-    AccessKey, PortalAccess, PortalCreateKey, PortalEmpty, PortalKeyOrigin, PortalKeys, PortalProblem,
+    AccessKey, Actor, PortalAccess, PortalCreateKey, PortalEmpty, PortalKeyOrigin, PortalKeys, PortalProblem,
     PortalReplaceKey, Right,
 };
 
-use super::{Page, buckets, programs};
+use super::{Page, authors, buckets, programs};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
 use crate::language::Language;
@@ -256,6 +256,10 @@ fn row(page: &Page<'_>, key: &AccessKey, origins: &[PortalKeyOrigin]) -> [Markup
                 (action(&page.url_with("keys/replace", "id", &key.id), l.pick("Replace", "Remplacer"), label))
             }
             (action(&page.url_with("keys/remove", "id", &key.id), l.pick("Remove", "Supprimer"), label))
+            @if page.has_authors() {
+                @let id = Actor { access_key: key.id.clone(), ..Default::default() }.author_id();
+                (action(&authors::url(page, id), l.pick("Changes", "Modifications"), label))
+            }
         }
     };
     [title, rights(l, key), validity(page, key), last_use(page, key), actions]

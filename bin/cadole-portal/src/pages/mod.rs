@@ -3,14 +3,18 @@
 //! A page hides the acts that a person may not do. But each form that arrives goes to a gateway, which decides and records it.
 
 mod alarms;
+mod authors;
 mod bucket_settings;
 mod buckets;
+mod changes;
+mod doubts;
 mod emergency;
 mod export;
 mod files;
 mod folder;
 mod history;
 mod keys;
+mod losses;
 mod new_bucket;
 mod overview;
 mod page;
@@ -19,7 +23,10 @@ mod preview;
 mod programs;
 mod publishing;
 mod restore;
+mod routine;
 mod settings;
+mod undo;
+mod versions;
 
 use proto::wire::PortalProblem;
 
@@ -57,12 +64,12 @@ async fn show(page: &Page<'_>, path: &str) -> Outcome {
         "" | "export" => overview::show(page).await,
         "buckets" => buckets::list(page).await,
         "buckets/new" => new_bucket::form(page),
-        "buckets/settings" | "buckets/keep" | "buckets/cors" | "buckets/public" => {
+        "buckets/settings" | "buckets/keep" | "buckets/cors" | "buckets/public" | "buckets/routine" => {
             bucket_settings::show(page).await
         }
         "buckets/delete" => bucket_settings::deletion_form(page).await,
         "files" => files::search(page).await,
-        "files/versions" => files::versions(page).await,
+        "files/versions" | "files/copy" => versions::show(page).await,
         "files/folder" => folder::preview(page).await,
         "buckets/versioning" => buckets::versioning_form(page),
         "keys" => keys::list(page).await,
@@ -73,6 +80,9 @@ async fn show(page: &Page<'_>, path: &str) -> Outcome {
         "people/invite" => people::invitation_form(page),
         "people/remove" => people::removal_form(page).await,
         "history" => history::show(page).await,
+        "history/author" => changes::show(page).await,
+        "emergency/losses" => losses::show(page).await,
+        "emergency/undo" => undo::show(page).await,
         "emergency" => emergency::show(page).await,
         "emergency/freeze" => Ok(emergency::freeze_form(page)),
         "emergency/preview" | "emergency/restore" => restore::form(page).await,
@@ -88,7 +98,9 @@ async fn submit(page: &Page<'_>, path: &str) -> Outcome {
         "buckets/cors" => bucket_settings::set_origins(page).await,
         "buckets/public" => publishing::set(page).await,
         "buckets/delete" => bucket_settings::delete(page).await,
-        "files/versions" => files::restore(page).await,
+        "buckets/routine" => routine::set(page).await,
+        "files/versions" => versions::restore(page).await,
+        "files/copy" => versions::copy(page).await,
         "files/folder" => folder::restore(page).await,
         "buckets/versioning" => buckets::enable_versioning(page).await,
         "keys/new" => keys::create(page).await,
@@ -99,6 +111,7 @@ async fn submit(page: &Page<'_>, path: &str) -> Outcome {
         "emergency/freeze" => emergency::freeze(page).await,
         "emergency/preview" => preview::show(page).await,
         "emergency/restore" => restore::start(page).await,
+        "emergency/undo" => undo::start(page).await,
         _ => Err(PortalProblem::NotFound.into()),
     }
 }

@@ -62,7 +62,7 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     Ok(page.section(&html! {
         (alarms::all(page))
         (figures(page))
-        @if page.administers() && page.has_self_service() { (files::search_form(page)) }
+        @if page.restores_files() && page.has_self_service() { (files::search_form(page).await?) }
         (usage_over_time(page, &usage.days))
     }))
 }

@@ -120,10 +120,31 @@ impl<'a> Page<'a> {
     /// The same as [`require_administrator`](Self::require_administrator), for a page that needs such a cluster.
     pub(super) fn require_self_service(&self) -> Result<(), Failure> {
         self.require_administrator()?;
-        if self.has_self_service() {
+        self.require_level(Level::SELF_SERVICE)
+    }
+
+    /// Whether the cluster knows the author of each change.
+    pub(super) fn has_authors(&self) -> bool {
+        self.overview.level >= Level::AUTHORS.number()
+    }
+
+    pub(super) fn require_level(&self, level: Level) -> Result<(), Failure> {
+        if self.overview.level >= level.number() {
             return Ok(());
         }
-        Err(Failure::Refused(PortalProblem::Forbidden, PortalRefusal::needs_upgrade().message))
+        Err(Failure::Refused(PortalProblem::Forbidden, PortalRefusal::needs_level(level).message))
+    }
+
+    /// Refuses to show a page for lost files to a person who may not restore them.
+    pub(super) fn require_restorer(&self) -> Result<(), Failure> {
+        if self.member.role() != PortalRole::Restorer {
+            self.require_administrator()?;
+        }
+        self.require_level(Level::SELF_SERVICE)
+    }
+
+    pub(super) fn restores_files(&self) -> bool {
+        self.member.role() == PortalRole::Restorer || self.administers()
     }
 
     /// A duration in a field of the form. `None` if the field is empty.
@@ -158,6 +179,14 @@ impl<'a> Page<'a> {
     /// The value of a field of the query or the form.
     pub(super) fn entry(&self, name: &str) -> &str {
         self.visit.fields.get(name)
+    }
+
+    /// A number in a field that the portal itself has filled in. It is 0 for an absent field.
+    pub(super) fn number(&self, name: &str) -> Result<u64, PortalProblem> {
+        if self.entry(name).is_empty() {
+            return Ok(0);
+        }
+        self.entry(name).parse().map_err(|_| PortalProblem::NotFound)
     }
 
     pub(super) fn mistake(&self, name: &'static str, english: &'static str, french: &'static str) -> Failure {

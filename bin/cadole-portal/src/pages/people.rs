@@ -60,10 +60,15 @@ pub(super) fn invitation_form(page: &Page<'_>) -> Outcome {
         "Also manages buckets, people and restores, and creates keys that open all files. Needs a second factor.",
         "Gère aussi les compartiments, les personnes et les restaurations, et crée des clés qui ouvrent tous les fichiers. La double authentification est exigée.",
     );
-    let roles = [
-        ("member", role(l, PortalRole::Member), member),
-        ("administrator", role(l, PortalRole::Administrator), administrator),
-    ];
+    let restorer = l.pick(
+        "Also finds lost files by their names, and restores them. Cannot open or publish them, or create keys. Needs no second factor.",
+        "Retrouve aussi les fichiers perdus par leur nom, et les restaure. Ne peut ni les ouvrir, ni les publier, ni créer de clé. Sans double authentification.",
+    );
+    let mut roles = vec![("member", role(l, PortalRole::Member), member)];
+    if page.has_authors() {
+        roles.push(("restorer", role(l, PortalRole::Restorer), restorer));
+    }
+    roles.push(("administrator", role(l, PortalRole::Administrator), administrator));
     let fields = html! {
         (page.field("name", l.pick("Full name (required)", "Prénom et nom (obligatoire)")).hint(hint).input("text", ""))
         (page.field("role", l.pick("Role", "Rôle")).choices(&roles))
@@ -86,6 +91,7 @@ pub(super) async fn invite(page: &Page<'_>) -> Outcome {
     }
     let role = match page.entry("role") {
         "member" => PortalRole::Member,
+        "restorer" if page.has_authors() => PortalRole::Restorer,
         "administrator" => PortalRole::Administrator,
         _ => return Err(page.unknown_choice("role")),
     };
@@ -146,6 +152,7 @@ pub(super) async fn remove(page: &Page<'_>) -> Outcome {
 pub(super) fn role(l: Language, role: PortalRole) -> &'static str {
     match role {
         PortalRole::Administrator => l.pick("Administrator", "Administrateur"),
+        PortalRole::Restorer => l.pick("Restorer", "Chargé de récupération"),
         PortalRole::Member | PortalRole::Unspecified => l.pick("Member", "Membre"),
     }
 }

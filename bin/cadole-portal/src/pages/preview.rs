@@ -8,8 +8,10 @@ use proto::wire::{
     Bucket, BucketChange, PlanRestoreReply, PortalListHistory, PortalProblem, Restore, RestoreCounts,
 };
 
+use super::authors::Authors;
+use super::doubts::Doubts;
 use super::restore::{self, FIELDS};
-use super::{Page, buckets, overview, publishing, settings};
+use super::{Page, buckets, overview, publishing, routine, settings};
 use crate::failure::{Failure, explain};
 use crate::gateways::unexpected;
 use crate::language::{DAY_MS, Language, tr, zoned};
@@ -30,13 +32,8 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     page.session.set_draft(Some(choices.clone()));
     let counts = plan.progress.take().and_then(|progress| progress.counts).unwrap_or_default();
     let needs_freeze = restore.into.is_empty() && !page.is_frozen();
-    let brings_versions = restore.into.is_empty() && counts.objects + counts.older_versions > 0;
-    let mut expiring = if brings_versions { buckets::with_expiry(page).await? } else { Vec::new() };
-    expiring.retain(|name| restore.bucket.is_empty() || *name == restore.bucket);
-    let has_only_later_rules = |change: &&BucketChange| change.lasting_rules().next().is_none();
-    for now in plan.buckets.iter().filter(has_only_later_rules).flat_map(|change| &change.now) {
-        expiring.retain(|name| *name != now.name);
-    }
+    let authors = Authors::read(page, Vec::from_iter(plan.files.iter().map(|file| file.author))).await?;
+    let doubts = Doubts { page, files: &plan.files, counts: &counts, authors: &authors };
     let obstacle = obstacle_to_copy(page, &restore, &plan, &counts);
     let fields = html! {
         @for field in FIELDS { (page.hidden(field)) }
@@ -46,15 +43,10 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
         (warnings(page, &restore, &plan))
         @if restore.into.is_empty() { (publications(page, &restore, &plan).await?) (earlier_moment(page, &restore).await?) }
         @if let Some((title, advice)) = obstacle { (notice(Tone::Bad, title, advice)) }
-        @if !expiring.is_empty() {
-            @let names = expiring.join(", ");
-            (notice(Tone::Warning, l.pick("Old files may expire again", "D’anciens fichiers peuvent expirer de nouveau"), tr!(l,
-                "Restored files keep their dates, and these buckets have rules that delete files by their age: {names}.",
-                "Les fichiers restaurés gardent leur date, et ces compartiments ont des règles qui suppriment les fichiers selon leur âge\u{a0}: {names}.",
-            )))
-        }
+        (lasting_rules(page, &restore, &plan, &counts).await?)
         (effects(page, &restore, &counts))
-        @if restore.into.is_empty() && !plan.buckets.is_empty() { ul { @for change in &plan.buckets { li { (bucket_change(l, change, !restore.prefix.is_empty())) } } } }
+        (bucket_changes(l, &restore, &plan))
+        (doubts.of_moment(&restore))
         @if needs_freeze {
             @let (title, advice) = explain(PortalProblem::NotFrozen, l);
             (notice(Tone::Warning, title, advice))
@@ -73,6 +65,32 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
         &fields,
         &buttons,
     ))
+}
+
+/// Warns of the expiry rules that stay, and would delete the restored files again.
+pub(super) async fn lasting_rules(
+    page: &Page<'_>,
+    restore: &Restore,
+    plan: &PlanRestoreReply,
+    counts: &RestoreCounts,
+) -> Result<Markup, Failure> {
+    let l = page.language;
+    let brings_versions = restore.into.is_empty() && counts.objects + counts.older_versions > 0;
+    let mut expiring = if brings_versions { buckets::with_expiry(page).await? } else { Vec::new() };
+    expiring.retain(|name| restore.bucket.is_empty() || *name == restore.bucket);
+    let has_only_later_rules = |change: &&BucketChange| change.lasting_rules().next().is_none();
+    for now in plan.buckets.iter().filter(has_only_later_rules).flat_map(|change| &change.now) {
+        expiring.retain(|name| *name != now.name);
+    }
+    let names = expiring.join(", ");
+    Ok(html! {
+        @if !expiring.is_empty() {
+            (notice(Tone::Warning, l.pick("Old files may expire again", "D’anciens fichiers peuvent expirer de nouveau"), tr!(l,
+                "Restored files keep their dates, and these buckets have rules that delete files by their age: {names}.",
+                "Les fichiers restaurés gardent leur date, et ces compartiments ont des règles qui suppriment les fichiers selon leur âge\u{a0}: {names}.",
+            )))
+        }
+    })
 }
 
 /// The reason why a copy would fail, or would make nothing.
@@ -106,7 +124,7 @@ fn obstacle_to_copy(
 }
 
 /// Warns of each bucket that is public after the restore.
-async fn publications(
+pub(super) async fn publications(
     page: &Page<'_>,
     restore: &Restore,
     plan: &PlanRestoreReply,
@@ -126,32 +144,40 @@ async fn earlier_moment(page: &Page<'_>, restore: &Restore) -> Result<Markup, Fa
     if suspect.is_none() || !restore.prefix.is_empty() {
         return Ok(html! {});
     }
-    let Answer::History(history) = page.read(Call::History(PortalListHistory::default())).await? else {
-        return Err(unexpected());
-    };
     let recent_ms = restore.as_of_ms.saturating_sub(LOOK_BACK_MS)..=restore.as_of_ms;
-    let changes =
-        history.events.iter().filter(|it| it.actor.as_ref() == suspect && recent_ms.contains(&it.time_ms));
-    let Some(first_ms) = changes.map(|event| event.time_ms).min() else { return Ok(html! {}) };
+    let times_ms = if page.ledger.suspects.is_empty() {
+        let Answer::History(history) = page.read(Call::History(PortalListHistory::default())).await? else {
+            return Err(unexpected());
+        };
+        Vec::from_iter(history.events.iter().filter(|it| it.actor.as_ref() == suspect).map(|it| it.time_ms))
+    } else {
+        // From level 5 on, the alarm knows which changes have weakened something. The others are ordinary work.
+        Vec::from_iter(page.ledger.suspects.iter().map(|suspect| suspect.prepared_ms))
+    };
+    let Some(first_ms) = times_ms.into_iter().filter(|ms| *ms != 0 && recent_ms.contains(ms)).min() else {
+        return Ok(html! {});
+    };
     let l = page.language;
-    let before = zoned(first_ms.saturating_sub(1), &page.visit.portal.zone);
-    let [date, time] = ["%F", "%T"].map(|format| before.strftime(format).to_string());
-    let fields = FIELDS
-        .map(|field| (field, page.entry(field)))
-        .into_iter()
-        .chain([("date", &*date), ("time", &*time)]);
     let first = page.time(first_ms);
     Ok(notice(
         Tone::Warning,
         l.pick("The attack may have begun earlier", "L’attaque a pu commencer plus tôt"),
         html! {
             (tr!(l, "The source of the alarm has changed settings since {first}. ", "L’origine de l’alerte a modifié des réglages dès le {first}. "))
-            a href=(link(&page.url("emergency/restore"), fields)) { (l.pick("Choose the moment before that.", "Choisir le moment qui précède.")) }
+            a href=(url_before(page, first_ms)) { (l.pick("Choose the moment before that.", "Choisir le moment qui précède.")) }
         },
     ))
 }
 
-fn warnings(page: &Page<'_>, restore: &Restore, plan: &PlanRestoreReply) -> Markup {
+/// The form with its present entries, and with the second before this time.
+pub(super) fn url_before(page: &Page<'_>, time_ms: u64) -> String {
+    let before = zoned(time_ms.saturating_sub(1), &page.visit.portal.zone);
+    let [date, time] = ["%F", "%T"].map(|format| before.strftime(format).to_string());
+    let entries = FIELDS.map(|field| (field, page.entry(field)));
+    link(&page.url("emergency/restore"), entries.into_iter().chain([("date", &*date), ("time", &*time)]))
+}
+
+pub(super) fn warnings(page: &Page<'_>, restore: &Restore, plan: &PlanRestoreReply) -> Markup {
     let (l, from) = (page.language, page.time(plan.complete_from_ms));
     html! {
         @if restore.as_of_ms < plan.complete_from_ms {
@@ -169,7 +195,7 @@ fn warnings(page: &Page<'_>, restore: &Restore, plan: &PlanRestoreReply) -> Mark
                 )))
             }
         }
-        @if restore.removes_newer && restore.prefix.is_empty() && plan.buckets.iter().any(|change| change.then.is_none()) {
+        @if restore.removes_newer && restore.prefix.is_empty() && !restore.is_by_author() && plan.buckets.iter().any(|change| change.then.is_none()) {
             (notice(Tone::Bad, l.pick("A whole bucket would be emptied", "Un compartiment entier serait vidé"), l.pick(
                 "It did not exist at the chosen moment. Check the date and the time.",
                 "Il n’existait pas au moment choisi. Vérifiez la date et l’heure.",
@@ -184,22 +210,25 @@ fn warnings(page: &Page<'_>, restore: &Restore, plan: &PlanRestoreReply) -> Mark
     }
 }
 
-fn effects(page: &Page<'_>, restore: &Restore, counts: &RestoreCounts) -> Markup {
+pub(super) fn effects(page: &Page<'_>, restore: &Restore, counts: &RestoreCounts) -> Markup {
     let (l, as_of) = (page.language, zoned(restore.as_of_ms, &page.visit.portal.zone));
-    let newer_label = if restore.removes_newer {
-        l.pick("Newer files to delete", "Fichiers plus récents à supprimer")
+    let newer_label = match (restore.is_by_author(), restore.removes_newer) {
+        (false, true) => l.pick("Newer files to delete", "Fichiers plus récents à supprimer"),
+        (false, false) => l.pick("Newer files that stay", "Fichiers plus récents conservés"),
+        (true, true) => l.pick("Added files to delete", "Fichiers ajoutés à supprimer"),
+        (true, false) => l.pick("Added files that stay", "Fichiers ajoutés conservés"),
+    };
+    let time_label = if restore.is_by_author() {
+        l.pick("Changes after", "Modifications après le")
     } else {
-        l.pick("Newer files that stay", "Fichiers plus récents conservés")
+        l.pick("Back to", "Retour au")
     };
     let newer = html! {
         (l.number(counts.newer_keys))
         @for example in &counts.newer_examples { small { (name(&String::from_utf8_lossy(example))) } }
     };
     let always = [
-        (
-            l.pick("Back to", "Retour au"),
-            html! { (l.time(&as_of)) (as_of.strftime(" (UTC%:z)").to_string()) },
-        ),
+        (time_label, html! { (l.time(&as_of)) (as_of.strftime(" (UTC%:z)").to_string()) }),
         (l.pick("Bucket", "Compartiment"), restore::scope(l, restore)),
         (
             l.pick("Files to restore", "Fichiers à restaurer"),
@@ -226,10 +255,24 @@ fn effects(page: &Page<'_>, restore: &Restore, counts: &RestoreCounts) -> Markup
         ),
     ];
     let further = further.into_iter().filter(|(_, count)| *count > 0);
+    // The plan looks for suspicious losses only if it knows a suspect.
+    let has_looked = restore.is_by_author() || !page.ledger.suspects.is_empty();
+    let left =
+        (l.pick("Suspicious losses left in place", "Pertes suspectes non annulées"), counts.losses_left);
+    let further = further.chain(has_looked.then_some(left));
     facts(always.into_iter().chain(further.map(|(label, count)| (label, html! { (l.number(count)) }))))
 }
 
-fn bucket_change(l: Language, change: &BucketChange, keeps_settings: bool) -> Markup {
+pub(super) fn bucket_changes(l: Language, restore: &Restore, plan: &PlanRestoreReply) -> Markup {
+    html! {
+        @if restore.into.is_empty() && !plan.buckets.is_empty() {
+            ul { @for change in &plan.buckets { li { (bucket_change(l, change, restore)) } } }
+        }
+    }
+}
+
+fn bucket_change(l: Language, change: &BucketChange, restore: &Restore) -> Markup {
+    let keeps_settings = !restore.prefix.is_empty();
     let (bucket, effect) = match (&change.then, &change.now) {
         (Some(then), None) => {
             (then, l.pick(" was deleted, and returns.", " a été supprimé et sera rétabli."))
@@ -240,6 +283,13 @@ fn bucket_change(l: Language, change: &BucketChange, keeps_settings: bool) -> Ma
         (Some(then), Some(_)) => {
             (then, l.pick(" gets its earlier settings back.", " retrouvera ses anciens réglages."))
         }
+        (None, Some(now)) if restore.is_by_author() => (
+            now,
+            l.pick(
+                " was created by these authors, and stays.",
+                " a été créé par ces auteurs et sera conservé.",
+            ),
+        ),
         (None, Some(now)) => (
             now,
             l.pick(
@@ -251,6 +301,9 @@ fn bucket_change(l: Language, change: &BucketChange, keeps_settings: bool) -> Ma
     };
     html! {
         strong { (name(&bucket.name)) } (effect)
-        @if change.then.is_some() { @for setting in change.changed_settings() { small { (settings::describe(l, setting, bucket)) } } }
+        @if change.then.is_some() {
+            @for setting in change.changed_settings() { small { (settings::describe(l, setting, bucket)) } }
+            @if change.changes_routine() { small { (routine::describe(l, bucket.routine)) } }
+        }
     }
 }

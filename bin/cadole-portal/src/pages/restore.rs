@@ -5,8 +5,9 @@ use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
-use proto::wire::{PortalEmpty, PortalRestore, Restore, Task, TaskState};
+use proto::wire::{Actor, PortalEmpty, PortalRestore, Restore, Task, TaskState};
 
+use super::authors::Authors;
 use super::{Page, buckets};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
@@ -76,6 +77,11 @@ pub(super) async fn start(page: &Page<'_>) -> Outcome {
     ))
 }
 
+/// Whether one of the optional fields `date` and `time` is filled in.
+pub(super) fn has_moment(page: &Page<'_>) -> bool {
+    page.visit.fields.has("date") || page.visit.fields.has("time")
+}
+
 /// The moment in the fields `date` and `time`.
 pub(super) fn moment(page: &Page<'_>) -> Result<u64, Failure> {
     let date = typed::date(page.entry("date")).ok_or_else(|| {
@@ -137,13 +143,21 @@ pub(super) async fn latest(page: &Page<'_>) -> Result<Markup, Failure> {
     let Answer::Restores(restores) = page.read(Call::Restores(PortalEmpty {})).await? else {
         return Err(unexpected());
     };
+    let actors = restores.tasks.iter().flat_map(|task| &task.restore).flat_map(|restore| &restore.authors);
+    let ids = Vec::from_iter(actors.map(Actor::author_id));
+    let authors = Authors::read(page, ids).await?;
     let title = l.pick("Restores", "Restaurations");
     let columns =
         l.pick(["Bucket", "Back to", "Begun", "State"], ["Compartiment", "Retour au", "Lancée le", "État"]);
     let rows = restores.tasks.iter().filter_map(|task| {
         let restore = task.restore.as_ref()?;
         let times = [restore.as_of_ms, task.created_ms].map(|time_ms| page.time(time_ms));
-        Some([scope(l, restore), html! { (times[0]) }, html! { (times[1]) }, state(l, task)])
+        let subject = html! {
+            (scope(l, restore))
+            @if restore.is_by_author() { small { (l.pick("Only the changes by:", "Seulement les modifications de :")) } }
+            @for actor in &restore.authors { div { (authors.show_actor(page, Some(actor))) } }
+        };
+        Some([subject, html! { (times[0]) }, html! { (times[1]) }, state(l, task)])
     });
     Ok(html! {
         @if !restores.tasks.is_empty() {
@@ -161,10 +175,10 @@ pub(super) fn scope(l: Language, Restore { bucket, prefix, into, .. }: &Restore)
     }
 }
 
-/// With an alarm, the fields propose the last second before its first loss.
+/// With an alarm, the fields propose the last second before the beginning that it guesses.
 fn moment_fields(page: &Page<'_>) -> Markup {
     let l = page.language;
-    let before_alarm = page.ledger.alarm.as_ref().map(|alarm| alarm.began_ms.saturating_sub(1));
+    let before_alarm = page.ledger.advised_ms();
     let proposed = zoned(before_alarm.unwrap_or(page.overview.now_ms), &page.visit.portal.zone);
     let time = before_alarm.map(|_| proposed.strftime("%T").to_string()).unwrap_or_default();
     let zone = proposed.strftime("%Q");
@@ -178,8 +192,8 @@ fn moment_fields(page: &Page<'_>) -> Markup {
             (l.pick("Choose the last moment at which your files were intact. ", "Choisissez le dernier moment où vos fichiers étaient intacts. "))
             @if before_alarm.is_some() {
                 (l.pick(
-                    "The form proposes the second before the alarm’s first deletion.",
-                    "Le formulaire propose la seconde qui précède la première suppression de l’alerte.",
+                    "The form proposes the second before the attack. That is a guess from the alarm, so check it.",
+                    "Le formulaire propose la seconde qui précède l’attaque. C’est une estimation tirée de l’alerte : vérifiez-la.",
                 ))
             }
         }
@@ -194,8 +208,11 @@ fn instant_ms(local: DateTime, zone: &TimeZone) -> Option<u64> {
 }
 
 fn state(l: Language, task: &Task) -> Markup {
+    let counts = task.restored.as_ref().and_then(|progress| progress.counts.clone()).unwrap_or_default();
     let (tone, text) = match task.state() {
-        TaskState::Done if task.reason.is_empty() => (Tone::Good, l.pick("Finished", "Terminée")),
+        TaskState::Done if task.reason.is_empty() && counts.edited == 0 => {
+            (Tone::Good, l.pick("Finished", "Terminée"))
+        }
         TaskState::Done => {
             (Tone::Warning, l.pick("Finished, with exceptions", "Terminée, avec des réserves"))
         }
@@ -204,17 +221,13 @@ fn state(l: Language, task: &Task) -> Markup {
         TaskState::Cancelled => (Tone::Bad, l.pick("Cancelled", "Annulée")),
         TaskState::Failed => (Tone::Bad, l.pick("Failed", "En échec")),
     };
-    let files = task
-        .restored
-        .as_ref()
-        .and_then(|progress| progress.counts.as_ref())
-        .map_or(0, |counts| counts.objects);
     html! {
         (badge(tone, text))
         @if task.ended_ms == 0 {
             progress max=(task.slots_total.max(1)) value=(task.slots_done) aria-label=(l.pick("Progress", "Avancement")) {}
         }
-        small { (l.pick("Files restored: ", "Fichiers restaurés : ")) (l.number(files)) }
+        small { (l.pick("Files restored: ", "Fichiers restaurés : ")) (l.number(counts.objects)) }
+        @if counts.edited > 0 { small { (l.pick("Edited files left as they are: ", "Fichiers retouchés laissés tels quels : ")) (l.number(counts.edited)) } }
         @if !task.reason.is_empty() { small lang="en" { (name(&task.reason)) } }
     }
 }

@@ -1,9 +1,9 @@
-//! The chart of a tenant's usage.
+//! The charts of a tenant's usage and of its losses.
 
 use jiff::Zoned;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
-use proto::wire::PortalUsageDay;
+use proto::wire::{PortalTrail, PortalUsageDay};
 
 use crate::language::{DAY_MS, Language, tr, zoned};
 
@@ -39,6 +39,37 @@ pub(crate) fn usage(l: Language, days: &[PortalUsageDay], period_days: u64) -> M
     }
 }
 
+/// One bar for each column of the trail, and a line at the losses of a usual day. `ends` are the labels of the time axis.
+pub(crate) fn losses(l: Language, trail: &PortalTrail, ends: [String; 2], summary: &str) -> Markup {
+    let highest = trail.series.iter().copied().max().unwrap_or_default().max(trail.usual_per_day);
+    // The middle of the axis has to be a whole number, too.
+    let top = round_up_from(highest, 10);
+    // Any loss has a bar, however small it is beside the highest.
+    let height = |lost: u64| match lost {
+        0 => 0,
+        _ => lost.saturating_mul(HEIGHT).div_ceil(top).clamp(HEIGHT / 50, HEIGHT),
+    };
+    let class = if trail.is_suspect { "suspect" } else { "current" };
+    html! {
+        div.chart.low role="img" aria-label=(summary) {
+            div.sizes { span { (l.number(top)) } span { (l.number(top / 2)) } span { "0" } }
+            svg viewBox={ "0 0 " (trail.series.len() * 10) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
+                @for y in [0, HEIGHT / 2, HEIGHT] { line x1="0" x2="100%" y1=(y) y2=(y) {} }
+                @for (column, lost) in trail.series.iter().enumerate().filter(|(_, lost)| **lost > 0) {
+                    rect.(class) x=(column * 10 + 1) y=(HEIGHT - height(*lost)) width="8" height=(height(*lost)) {}
+                }
+                @let usual_y = HEIGHT - height(trail.usual_per_day);
+                line.usual x1="0" x2="100%" y1=(usual_y) y2=(usual_y) {}
+            }
+            div.dates { @for end in ends { span { (end) } } }
+        }
+        p.legend {
+            span.(class) { (l.pick("Deleted or replaced files", "Fichiers supprimés ou remplacés")) }
+            span.usual { (l.pick("Usual level for a whole day: ", "Niveau habituel pour une journée entière : ")) (l.number(trail.usual_per_day)) }
+        }
+    }
+}
+
 /// The bytes that count for the quota.
 pub(crate) fn total_bytes(day: &PortalUsageDay) -> u64 {
     day.bytes.saturating_add(day.older_bytes).saturating_add(day.upload_bytes)
@@ -49,10 +80,14 @@ pub(crate) fn midnight(day: u64) -> Zoned {
     zoned(day.saturating_mul(DAY_MS), &TimeZone::UTC)
 }
 
-/// The next number with one significant digit.
 fn round_up(bytes: u64) -> u64 {
-    let bytes = bytes.max(HEIGHT);
-    bytes.checked_next_multiple_of(10_u64.pow(bytes.ilog10())).unwrap_or(u64::MAX)
+    round_up_from(bytes, HEIGHT)
+}
+
+/// The next number with one significant digit, and at least `least`.
+fn round_up_from(number: u64, least: u64) -> u64 {
+    let number = number.max(least);
+    number.checked_next_multiple_of(10_u64.pow(number.ilog10())).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -70,5 +105,25 @@ mod tests {
             assert!(chart.contains(bar), "{bar} in {chart}");
         }
         assert_eq!([0, 3600, u64::MAX].map(round_up), [1000, 4000, u64::MAX]);
+    }
+
+    /// The small beginning of an attack can be seen beside its peak, and the usual level has the same scale.
+    #[test]
+    fn losses_stand_beside_their_usual_level() {
+        let trail = PortalTrail {
+            series: vec![1, 0, 950],
+            usual_per_day: 250,
+            is_suspect: true,
+            ..Default::default()
+        };
+        let chart = losses(Language::English, &trail, Default::default(), "").into_string();
+        for part in [
+            r#""suspect" x="1" y="980""#,
+            r#""suspect" x="21" y="50""#,
+            r#""usual" x1="0" x2="100%" y1="750""#,
+        ] {
+            assert!(chart.contains(part), "{part} in {chart}");
+        }
+        assert_eq!(chart.matches("<rect").count(), 2);
     }
 }

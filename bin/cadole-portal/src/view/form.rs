@@ -71,6 +71,22 @@ impl<'a> Field<'a> {
         }
     }
 
+    /// A group of boxes that send `yes`. Each has its own name, its label, and whether it is checked.
+    pub(crate) fn checkboxes(&self, boxes: impl Iterator<Item = (String, Markup, bool)>) -> Markup {
+        html! {
+            fieldset.field id=(self.name) aria-describedby=(self.help_id()) {
+                legend { (self.label) }
+                (self.help())
+                @for (name, label, is_checked) in boxes {
+                    label.choice for=(name) {
+                        input id=(name) type="checkbox" name=(name) value="yes" checked[is_checked];
+                        span { (label) }
+                    }
+                }
+            }
+        }
+    }
+
     /// A list of names, after an entry with an empty value that stands for all of them.
     pub(crate) fn select(&self, all: &str, names: &[String]) -> Markup {
         self.labelled(&html! {

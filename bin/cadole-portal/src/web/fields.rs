@@ -23,6 +23,11 @@ impl Fields {
         !self.get(name).is_empty()
     }
 
+    /// The rest of each name that begins with this text.
+    pub(crate) fn names_behind<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.keys().filter_map(move |name| name.strip_prefix(prefix))
+    }
+
     /// A link to the same page, in which one field has another value.
     pub(crate) fn link_with(&self, name: &str, value: &str) -> String {
         let others = self.0.iter().map(|(name, value)| (&**name, &**value)).filter(|other| other.0 != name);
