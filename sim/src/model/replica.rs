@@ -357,9 +357,14 @@ impl Step<'_> {
     fn run(&mut self, action: &Action, written: &Written) -> Checked {
         if matches!(action, Action::PortalAct(_) | Action::ManagePortal(_)) {
             // The model has no members. It only checks that the portal destroys no version, and changes no tenant key and no
-            // safeguard. Only an undelete changes versions, and none in a freeze.
+            // safeguard. Only an undelete and a copy change versions, and none in a freeze.
             if let Action::PortalAct(wire::PortalAct { request: Some(request), .. }) = action
-                && matches!(request.call, Some(wire::portal_request::Call::Undelete(_)))
+                && matches!(
+                    request.call,
+                    Some(
+                        wire::portal_request::Call::Undelete(_) | wire::portal_request::Call::CopyVersion(_)
+                    )
+                )
                 && !self.state.is_frozen(&request.tenant)
             {
                 let old = &*self.state;

@@ -177,6 +177,11 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         {
             5
         }
+        A::PortalAct(wire::PortalAct { request: Some(request), .. })
+            if matches!(request.call, Some(P::CopyVersion(_) | P::StartUndo(_) | P::SetRoutine(_))) =>
+        {
+            5
+        }
         A::SetObjectAccess(_) => 4,
         A::SetBucket(set) if set.allows_public.is_some() || set.policy.is_some() || set.website.is_some() => {
             4

@@ -42,14 +42,18 @@ pub(crate) fn command(draw: &Draw<'_>, replica: &Replica) -> Action {
     };
     let form_id = draw.draws.below(30);
     let target = Target { tenant: tenant.clone(), bucket: bucket.clone(), ..draw.target() };
-    let versions = match operators::undelete(draw, target) {
+    let mut versions = match operators::undelete(draw, target) {
         wire::request::Call::Undelete(undelete) => undelete.versions,
         _ => Vec::new(),
+    };
+    let call = match versions.first_mut() {
+        Some(first) if draw.chance(25) => copy(bucket, first),
+        _ => act(draw, bucket),
     };
     action!(PortalAct {
         command_id,
         session: row.session,
-        request: message!(PortalRequest { tenant: &tenant, form_id, call: act(draw, bucket) }),
+        request: message!(PortalRequest { tenant: &tenant, form_id, call }),
         profile: PROFILE,
         versions,
         policy: draw.maybe(50, || message!(BucketPolicy { read_prefixes: vec![bytes::Bytes::new()] })),
@@ -64,13 +68,30 @@ fn sessions(replica: &Replica) -> Vec<wire::PortalSessionRow> {
     rows.flat_map(|(_, value)| Message::decode(value)).collect()
 }
 
+/// Gives the version the name that the plan of its copy would find first.
+fn copy(bucket: String, version: &mut wire::Restorable) -> Call {
+    let key = version.key.clone();
+    version.key = [&key[..], b" (copy)"].concat().into();
+    Call::CopyVersion(message!(PortalCopyVersion { bucket, key, version: version.version, label: "copy" }))
+}
+
 fn act(draw: &Draw<'_>, bucket: String) -> Call {
-    match draw.draws.below(22) {
+    match draw.draws.below(26) {
         16 => Call::Undelete(message!(PortalUndelete { bucket })),
         // Each setting of the bucket is later than this time.
         17 => Call::Undelete(message!(PortalUndelete { bucket, as_of_ms: 1u64 })),
         18 => Call::DeleteBucket(bucket),
-        19.. => Call::SetBucket(settings(draw, bucket)),
+        19..22 => Call::SetBucket(settings(draw, bucket)),
+        22 => {
+            let routine = message!(Routine { pruned_after_ms: draw.one_of(&[0, DAY_MS]) });
+            Call::SetRoutine(message!(PortalSetRoutine { bucket, routine }))
+        }
+        23.. => Call::StartUndo(message!(PortalUndo {
+            authors: vec![message!(Actor { access_key: draw.key_id() }).author_id()],
+            as_of_ms: draw.past_ms(),
+            removes_newer: draw.chance(50),
+            undoes_edits: draw.chance(30),
+        })),
         0 => Call::SignOut(Default::default()),
         1 => Call::Freeze(Default::default()),
         2 => Call::ExportUsage(Default::default()),
@@ -128,7 +149,11 @@ fn order(draw: &Draw<'_>, tenant: &str) -> Order {
 
 fn invitation(draw: &Draw<'_>, tenant: &str) -> wire::PortalInvitation {
     let name = draw.one_of(&PERSONS);
-    let role = if draw.chance(80) { PortalRole::Administrator } else { PortalRole::Member };
+    let role = if draw.chance(80) {
+        PortalRole::Administrator
+    } else {
+        draw.one_of(&[PortalRole::Member, PortalRole::Restorer])
+    };
     message!(PortalInvitation { id: name, name, tenant, role, expires_ms: draw.now_ms + 7 * DAY_MS })
 }
 
