@@ -475,3 +475,23 @@ fn a_later_tenant_sees_no_change_of_an_earlier_one() {
         message!(PortalUndo, authors: [author("THIEF")], as_of_ms: cluster.now_ms - 1, prepared_ms: 1_u64);
     assert_eq!(cluster.problem(act(&heir, Call::StartUndo(undo))), Some(Problem::Forbidden));
 }
+
+/// The advice to undo that loss, too, would undo all work of the honest key.
+#[test]
+fn an_edit_of_the_intruders_version_is_no_suspicious_loss() {
+    for versioning in [Versioning::Never, Versioning::Enabled] {
+        let mut town = Town::new();
+        town.set_versioning(versioning);
+        town.attack();
+        let advice = town.cluster.state.ledger("t").unwrap().advised_undo().unwrap();
+        let undo = message!(PortalUndo, authors: [author("THIEF")], as_of_ms: advice.as_of_ms);
+        let Answer::Preview(plan) = town.cluster.answer(&town.chief, Call::PreviewUndo(undo)) else {
+            panic!("no plan")
+        };
+        assert_eq!(
+            Vec::from_iter(plan.files.iter().map(wire::DoubtfulFile::doubt)),
+            [wire::Doubt::Edited],
+            "{versioning:?}"
+        );
+    }
+}

@@ -152,6 +152,11 @@ fn is_left_in_place(
     if row.author == lost.author && is_during_attack(arrival_ms(row)) {
         return Ok(false);
     }
+    // Nor are they if somebody else has replaced them: that file is edited. But a key that a program uses also puts good versions.
+    let has_worked = self::watched(step, row.author).is_some_and(|putter| putter.has_put);
+    if step.authors.undo(row.author, arrival_ms(row), false) && !has_worked {
+        return Ok(false);
+    }
     let bucket = state.bucket(&step.restore.tenant, &step.progress.bucket).ok();
     if watched.attacks_ms == 0 || lost.time_ms < disguised_from(watched.attacks_ms) {
         let routine = bucket.and_then(|bucket| bucket.routine).unwrap_or_default();
