@@ -5585,7 +5585,7 @@ pub enum Doubt {
     Edited = 1,
     /// The restore leaves a suspicious loss in place.
     LossLeft = 2,
-    /// The author did such work before, so the change may be that of its own program.
+    /// The author did such work before, so nobody can tell whether the change is the intruder's or that of its program.
     OwnWork = 3,
     /// The change is from before level 5, so it stays.
     UnknownChange = 4,

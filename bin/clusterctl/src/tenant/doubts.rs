@@ -114,7 +114,7 @@ impl Doubts<'_> {
             }
             Doubt::OwnWork => (
                 format!(
-                    "the author did such work before the attack, so the changes of {files} may be those of its own program:"
+                    "the author did such work before the attack, so the changes of {files} may be the intruder's or those of its own program:"
                 ),
                 vec![format!(
                     "let the program check its data; to see the versions of a file: clusterctl --tenant {tenant} object history BUCKET/KEY"

@@ -332,7 +332,7 @@ impl GuardLayer {
 
 /// The first removal in an hour with routine losses, if the author did not work before `from_ms`. An intruder's first deletions may
 /// meet only old versions, but a key that has never worked has no routine.
-fn first_pruning_of_newcomer(own: &[&Trail], from_ms: u64) -> Option<u64> {
+pub(crate) fn first_pruning_of_newcomer(own: &[&Trail], from_ms: u64) -> Option<u64> {
     if own.iter().any(|trail| trail.has_put(from_ms) || trail.has_removed(from_ms)) {
         return None;
     }

@@ -66,6 +66,24 @@ fn a_plan_names_the_disguised_losses_before_an_attack() {
     assert_eq!(cluster.named_for(undo, Doubt::LossLeft), ["0", "200"]);
 }
 
+/// Hours before the attack, its key has pruned a file, and so has a key that never worked. The plan names both, and no older pruning.
+#[test]
+fn a_plan_names_prunings_that_may_be_imitated() {
+    let mut cluster = Cluster::with_routine();
+    cluster.put_files("NIGHTLY", "b", 0..110);
+    cluster.pass(2 * DAY_MS);
+    cluster.delete_files("NIGHTLY", "b", 0..1);
+    cluster.pass(DAY_MS);
+    cluster.delete_files("NIGHTLY", "b", 1..2);
+    cluster.delete_files("OTHER", "b", 2..3);
+    cluster.pass(5 * HOUR_MS);
+    cluster.put_files("NIGHTLY", "b", 3..110);
+    let undo = cluster.ledger().advised_undo().unwrap();
+    assert_eq!(cluster.named_for(undo.clone(), Doubt::LossLeft), ["2"]);
+    let own_work = cluster.named_for(undo, Doubt::OwnWork);
+    assert!(own_work.contains(&"1".into()) && !own_work.contains(&"0".into()), "{own_work:?}");
+}
+
 /// An attack with a key that loses versions every day begins within the usual level. The plan names the losses of that day.
 #[test]
 fn a_plan_names_the_last_day_of_a_busy_key() {

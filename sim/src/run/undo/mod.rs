@@ -49,7 +49,6 @@ struct Drill<'a> {
     oracle: Oracle<'a>,
     operator: Operator<SimEnv>,
     has_attack_ended: AtomicBool,
-
     is_over: AtomicBool,
 }
 
@@ -121,7 +120,6 @@ impl<'a> Drill<'a> {
             oracle: Oracle { town },
             operator,
             has_attack_ended: AtomicBool::new(false),
-
             is_over: AtomicBool::new(false),
         })
     }

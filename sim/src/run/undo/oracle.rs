@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::S3Object;
 use monitor::health::Problem;
-use proto::limits::{ALARM_VERSIONS_MIN, SCRATCH_MS};
+use proto::limits::ALARM_VERSIONS_MIN;
 use proto::wire::{self, Versioning};
 
 use super::operator::Ending;
@@ -256,15 +256,10 @@ impl<'a> Recovery<'a> {
         is_plain_damage && !undoes_honest_key && !file.is_changed_on_top
     }
 
-    /// Whether the manual says that the damage stays unnoticed. It passes for ordinary work, and its key is no suspect, or it is the
-    /// key of a program, and the damage is over an hour before the other losses.
+    /// Whether nothing tells the damage from honest work: it passes for that, and its key is that of a program and has no alarm.
     fn may_overlook(&self, file: &File) -> bool {
-        let since_ms = self.endings[0].restore.as_of_ms;
         let mut disguised = file.damages.iter().filter(|damage| damage.disguise.is_some());
-        disguised.any(|damage| {
-            let is_long_before = damage.time_ms + SCRATCH_MS <= since_ms;
-            !self.undoes(damage.key) || (is_long_before && !SPARE_KEYS.contains(&damage.key))
-        })
+        disguised.any(|damage| !self.undoes(damage.key) && !SPARE_KEYS.contains(&damage.key))
     }
 }
 

@@ -12,7 +12,7 @@ use super::{Step, raise};
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
-use crate::guards::{GuardLayer, activity, scratch};
+use crate::guards::{GuardLayer, activity, alarm, scratch};
 use crate::versions::ObjectEntry;
 use crate::versions::past::{arrival_ms, copy_of, departure_ms};
 use crate::versions::walk::Found;
@@ -39,7 +39,11 @@ pub(super) fn begin(state: &GuardLayer, tx: &Tx<'_>, restore: &wire::Restore) ->
     for trail in activity::trails(&tx.view(), &restore.tenant, day_before_ms.saturating_sub(LOOK_BACK_MS))? {
         let is_suspect = |suspect: &&wire::MassDeletion| suspect.actor.as_ref() == Some(trail.actor());
         let is_selected = restore.authors.contains(trail.actor());
-        let attacks_ms = suspects.iter().filter(is_suspect).map(|suspect| suspect.began_ms).min();
+        let mut attacks_ms = suspects.iter().filter(is_suspect).map(|suspect| suspect.began_ms).min();
+        // A further stolen key may have deleted only what the routine covers, and so has no alarm.
+        if attacks_ms.is_none() && !suspects.is_empty() {
+            attacks_ms = alarm::first_pruning_of_newcomer(&[&trail], day_before_ms);
+        }
         let suspicious_ms = if attacks_ms.is_some() || is_selected {
             suspicious_from(&trail, began_ms, attacks_ms)
         } else if !suspects.is_empty() && trail.is_unusual(day_before_ms, tx.now.as_millis()) {
@@ -122,53 +126,54 @@ pub(super) fn look_at(state: &GuardLayer, tx: &Tx<'_>, step: &mut Step<'_>, foun
         }
     }
     if let Some(lost) = lost.filter(|_| !row.is_marker)
-        && is_left_in_place(state, tx, step, found, &lost)?
+        && let Some(doubt) = suspicion_of(state, step, row, &lost)
+        && !is_back(state, tx, step, found)?
     {
-        doubt_key(step, found.key.clone(), Doubt::LossLeft, lost.author, lost.time_ms);
+        doubt_key(step, found.key.clone(), doubt, lost.author, lost.time_ms);
     }
     Ok(())
 }
 
-/// Whether the loss is suspicious, and neither this restore nor an earlier recovery undoes it.
-fn is_left_in_place(
-    state: &GuardLayer,
-    tx: &Tx<'_>,
-    step: &Step<'_>,
-    found: &Found,
-    lost: &Lost,
-) -> Result<bool> {
-    let row = &found.row;
-    let Some(watched) =
-        watched(step, lost.author).filter(|it| (1..=lost.time_ms).contains(&it.suspicious_ms))
-    else {
-        return Ok(false);
-    };
+/// The doubt about a loss that the restore does not undo. `None` if nothing suggests that it is an intruder's work.
+fn suspicion_of(state: &GuardLayer, step: &Step<'_>, row: &wire::ObjectRow, lost: &Lost) -> Option<Doubt> {
+    let loser = watched(step, lost.author)?;
     let is_selected = !step.restore.is_by_author() || step.authors.include(lost.author);
     if is_selected && lost.time_ms > step.restore.as_of_ms {
-        return Ok(false);
+        return None;
     }
-    let is_during_attack = |time_ms| (1..=time_ms).contains(&watched.attacks_ms);
     // The intruder's own versions are no loss.
-    if row.author == lost.author && is_during_attack(arrival_ms(row)) {
-        return Ok(false);
+    if row.author == lost.author && (1..=arrival_ms(row)).contains(&loser.attacks_ms) {
+        return None;
     }
     // Nor are they if somebody else has replaced them: that file is edited. But a key that a program uses also puts good versions.
-    let has_worked = self::watched(step, row.author).is_some_and(|putter| putter.has_put);
+    let has_worked = watched(step, row.author).is_some_and(|putter| putter.has_put);
     if step.authors.undo(row.author, arrival_ms(row), false) && !has_worked {
-        return Ok(false);
+        return None;
     }
+    let is_attacker = loser.attacks_ms != 0;
+    let is_near_attack = is_attacker && lost.time_ms >= disguised_from(loser.attacks_ms);
+    if is_near_attack || !looks_ordinary(state, step, row, lost) {
+        return (1..=lost.time_ms).contains(&loser.suspicious_ms).then_some(Doubt::LossLeft);
+    }
+    // The intruder may have imitated the program whose key he has, during the whole day that an alarm counts.
+    let is_of_last_day = is_attacker && lost.time_ms.saturating_add(DAY_MS) >= loser.attacks_ms;
+    (is_of_last_day && step.restore.is_by_author()).then_some(Doubt::OwnWork)
+}
+
+/// Whether the loss passes for the bucket's routine, or for that of a scratch object.
+fn looks_ordinary(state: &GuardLayer, step: &Step<'_>, row: &wire::ObjectRow, lost: &Lost) -> bool {
     let bucket = state.bucket(&step.restore.tenant, &step.progress.bucket).ok();
-    if watched.attacks_ms == 0 || lost.time_ms < disguised_from(watched.attacks_ms) {
-        let routine = bucket.and_then(|bucket| bucket.routine).unwrap_or_default();
-        let is_routine = lost.is_deletion && routine.prunes(lost.time_ms.saturating_sub(row.modified_ms));
-        let is_scratch = row.author == lost.author && scratch::is_young(row.modified_ms, lost.time_ms);
-        if is_routine || is_scratch {
-            return Ok(false);
-        }
-    }
-    let Some(bucket) = bucket else { return Ok(true) };
+    let routine = bucket.and_then(|bucket| bucket.routine).unwrap_or_default();
+    let is_routine = lost.is_deletion && routine.prunes(lost.time_ms.saturating_sub(row.modified_ms));
+    let is_scratch = row.author == lost.author && scratch::is_young(row.modified_ms, lost.time_ms);
+    is_routine || is_scratch
+}
+
+/// Whether an earlier recovery has made a copy of the version current.
+fn is_back(state: &GuardLayer, tx: &Tx<'_>, step: &Step<'_>, found: &Found) -> Result<bool> {
+    let Ok(bucket) = state.bucket(&step.restore.tenant, &step.progress.bucket) else { return Ok(false) };
     let current = ObjectEntry::read(tx, BucketId(bucket.id), &found.key)?.row;
-    Ok(current.is_none_or(|current| copy_of(&current) != copy_of(row)))
+    Ok(current.is_some_and(|current| copy_of(&current) == copy_of(&found.row)))
 }
 
 fn watched<'a>(step: &'a Step<'_>, author: u64) -> Option<&'a WatchedAuthor> {
