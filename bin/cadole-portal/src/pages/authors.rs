@@ -105,7 +105,8 @@ pub(super) fn member_name(identity: &str) -> Option<String> {
     Some(name)
 }
 
-fn title(l: Language, author: &Author) -> Markup {
+/// The description of a key, or the name of another author.
+pub(super) fn title(l: Language, author: &Author) -> Markup {
     if author.description.is_empty() {
         history::actor(l, author.actor.as_ref())
     } else {

@@ -1,9 +1,11 @@
 //! The files that a restore leaves in doubt, and what an administrator can do about each kind.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
 use proto::wire::{Doubt, DoubtfulFile, Restore, RestoreCounts};
 
-use super::authors::Authors;
+use super::authors::{self, Authors};
 use super::{Page, files, preview, undo};
 use crate::language::{Language, tr};
 use crate::view::elements::{Tone, action, notice, table};
@@ -35,11 +37,7 @@ impl Doubts<'_> {
     /// For a restore by author.
     pub(super) fn of_undo(&self, restore: &Restore) -> Markup {
         let (page, l) = (self.page, self.page.language);
-        let widen = html! {
-            @if let Some(wider) = restore.widened(self.files, &self.authors.all()) {
-                a href=(undo::url(page, &wider)) { (l.pick("Preview an undo that includes them.", "Voir l’aperçu d’une annulation qui les inclut.")) }
-            }
-        };
+        let widen = self.wider_restores(restore);
         let undoing = Restore { undoes_edits: true, ..restore.clone() };
         let undo_edits = html! {
             a href=(undo::url(page, &undoing)) { (l.pick("Go back to before the attack for all of them.", "Revenir avant l’attaque pour tous ces fichiers.")) }
@@ -52,6 +50,26 @@ impl Doubts<'_> {
             (self.section(Doubt::Edited, self.counts.edited, &undo_edits, Some(&undoing)))
             (self.section(Doubt::OwnWork, self.counts.own_work, &html! {}, None))
             (self.section(Doubt::UnknownChange, self.counts.unknown_changes, &by_time, None))
+        }
+    }
+
+    /// One link for each author of a suspicious loss. Some of them may be honest, and one restore for all would undo their work.
+    fn wider_restores(&self, restore: &Restore) -> Markup {
+        let mut by_author = BTreeMap::<u64, Vec<DoubtfulFile>>::new();
+        for file in self.files.iter().filter(|file| file.doubt() == Doubt::LossLeft) {
+            by_author.entry(file.author).or_default().push(file.clone());
+        }
+        let l = self.page.language;
+        html! {
+            @for (id, files) in &by_author {
+                @if let (Some(author), Some(wider)) = (self.authors.get(*id), restore.widened(files, &self.authors.all())) {
+                    br;
+                    a href=(undo::url(self.page, &wider)) {
+                        (l.pick("Preview an undo that includes those by ", "Voir l’aperçu d’une annulation qui inclut celles de "))
+                        (authors::title(l, author))
+                    }
+                }
+            }
         }
     }
 
