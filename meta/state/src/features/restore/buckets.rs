@@ -239,10 +239,15 @@ pub(super) fn remember_restored(
     step: &Step<'_>,
     before: BucketState,
 ) -> Result<()> {
+    let event = event_of(tx, step);
+    state.remember_bucket_state(tx, &step.restore.tenant, step.target(), before, &event).map(drop)
+}
+
+/// The entry that the step leaves in the history of its bucket.
+pub(super) fn event_of(tx: &Tx<'_>, step: &Step<'_>) -> wire::Event {
     let actor = wire::Actor { identity: wire::Actor::RESTORE.to_owned(), ..Default::default() };
     let detail = wire::Restore { bucket: step.progress.bucket.clone(), ..step.restore.clone() }.to_string();
-    let event = history::event(tx, actor, "restore", &detail);
-    state.remember_bucket_state(tx, &step.restore.tenant, step.target(), before, &event).map(drop)
+    history::event(tx, actor, "restore", &detail)
 }
 
 /// The earlier state of a bucket, as far as it can be put back before the versions are. Also returns whether object lock has

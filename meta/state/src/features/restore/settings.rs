@@ -7,6 +7,7 @@ use env::{KeyRange, KvRead, Order};
 use proto::wire::{self, BucketRow, BucketSettings};
 
 use super::Step;
+use super::buckets::event_of;
 use super::rewind::Rewind;
 use crate::db::error::Result;
 use crate::db::pages::CHUNK_MAX;
@@ -33,14 +34,18 @@ pub(super) fn without_authors(
     let mut has_undone_any = false;
     let mut rewind = Rewind::default();
     let mut kept_rules = Vec::new();
+    let own_detail = event_of(tx, step).detail;
     for (_, value) in rows {
         let row: wire::HistoryRow = decode(t::HISTORY, value)?;
         let before = BucketState { row: row.bucket, settings: row.settings };
         let event = row.event.unwrap_or_default();
         let actor = event.actor.unwrap_or_default();
         let time_ms = state.corrected_ms(event.time_ms, tx.now);
-        // Each step decides anew, and has to see the settings that the first one saw.
-        let is_earlier_step = actor.identity == wire::Actor::RESTORE && event.time_ms >= step.began_ms;
+        // Each step decides anew, and has to see the settings that the first one saw. Another restore may have ended in the same
+        // millisecond in which this one began.
+        let is_earlier_step = actor.identity == wire::Actor::RESTORE
+            && event.time_ms >= step.began_ms
+            && event.detail == own_detail;
         let is_undone = step.authors.undo(actor.author_id(), time_ms, event.weakens);
         // Others have made the bucket anew, so the earlier changes were those of another bucket.
         if before.row.is_none() && !is_undone && actor.identity != wire::Actor::RESTORE {
