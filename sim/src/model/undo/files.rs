@@ -94,7 +94,7 @@ impl Replay {
         self.may_return
             .extend(removed.iter().map(|(number, _)| **number).filter(|number| is_covered(*number)));
         for (number, version) in removed {
-            if Some(*number) == own_newest && is_damaged && added.is_empty() {
+            if Some(*number) == own_newest && is_damaged && added.is_empty() && !version.is_marker {
                 self.buried.insert(*number);
                 self.is_uncertain |= newest(after) != newest(before);
                 ends_null &= version.is_named;
