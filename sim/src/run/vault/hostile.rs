@@ -53,12 +53,16 @@ impl Sites {
             .map(|is_restored| Box::new(Liar { draws: self.draws.fork("lies"), model, is_restored }) as _);
     }
 
-    /// The vault raises its alarm once the intruder has overwritten or hidden half as many versions as a tenant had.
+    /// The vault raises its alarm once the intruder has overwritten half of a tenant's versions. Each has a key of its own, since the
+    /// versions of one key that follow each other within an hour pass for scratch objects.
     async fn encrypt(&self) -> Checked {
-        let bucket = self.create(MAIN, (NEIGHBOUR, "versioned")).await?;
+        let bucket = self.create(MAIN, (NEIGHBOUR, "letters")).await?;
+        let own = lock(&self.model).sites[MAIN].own().clone();
+        let others = own.iter().filter(|(of, _)| of.tenant == NEIGHBOUR && of.is_bucket());
+        let files = others.map(|(_, rows)| rows.len()).sum::<usize>().max(KEYS.len());
         let overwrite = async || {
-            for key in KEYS {
-                self.persist(async || self.put(&bucket, &key.parse()?).await).await?;
+            for number in 0..files {
+                self.persist(async || self.put(&bucket, &number.to_string().parse()?).await).await?;
             }
             self.rounds(SECOND_SITE).await
         };
@@ -66,14 +70,9 @@ impl Sites {
         let accept =
             Change::AcceptChanges(message!(AcceptChanges { tenant: NEIGHBOUR, alarm_percent: 10_u32 }));
         self.operators[SECOND_SITE].admin().request_change(accept).await?;
-        let own = lock(&self.model).sites[MAIN].own().clone();
-        let stored: usize =
-            own.iter().filter(|(of, _)| of.tenant == NEIGHBOUR).map(|(_, rows)| rows.len()).sum();
-        for _ in 0..stored.div_ceil(2 * KEYS.len()) {
-            overwrite().await?;
-        }
+        overwrite().await?;
         let has_alarm = lock(&self.model).sites[SECOND_SITE].alarms.contains(NEIGHBOUR);
-        ensure!(has_alarm, "half of {stored} versions were replaced, and the vault has no alarm");
+        ensure!(has_alarm, "{files} files were replaced, and the vault has no alarm");
         Ok(())
     }
 
