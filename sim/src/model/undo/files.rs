@@ -79,7 +79,9 @@ impl Replay {
         let own_newest = newest(&self.versions);
         let is_damaged = own_newest != newest(before);
         let is_null_on_top = before.values().next_back().is_some_and(|version| !version.is_named);
-        let has_new_top = added.iter().any(|(number, _)| Some(**number) > newest(before));
+        // To bring the original back is no edit.
+        let is_edit = |number: u64| Some(number) > newest(before) && Some(number) != own_newest;
+        let has_new_top = added.iter().any(|(number, _)| is_edit(**number));
         // A batch may first delete the authors' version by its id. Its marker then does not lie on top of that version.
         let has_left = !is_null_on_top && newest(before).is_some_and(|number| !after.contains_key(&number));
         let is_on_top = has_new_top && !has_left;
