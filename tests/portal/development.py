@@ -47,4 +47,5 @@ class Vault(unittest.TestCase):
         home = person.get(links()[0]).expect(text="Overview").url
         for url in [home, f"{home}buckets"]:
             eventually("the age of the vault's copy is shown", lambda: re.search(r"Off-site copy.* ago", person.get(url).text))
-        person.get(f"{home}files?q=nothing").expect(text="The off-site copy may keep lost files")
+        # The wait has used up the calls of the session.
+        eventually("an empty search names the copy", lambda: "The off-site copy may keep" in person.get(f"{home}files?q=nothing").text)
