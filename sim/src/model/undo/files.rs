@@ -113,6 +113,9 @@ impl Replay {
             self.is_uncertain |= is_returned && !version.is_named;
             self.versions.insert(*number, version.clone());
         }
+        // Others may take their edit back.
+        let top = newest(&self.versions);
+        self.originals.retain(|(number, _)| Some(*number) != top);
     }
 }
 

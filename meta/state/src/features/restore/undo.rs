@@ -176,7 +176,11 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     let survives = !found.is_deleted() || (is_taken && !is_displaced);
     // The authors have deleted the current version, so others have gone on from an older one, or from none.
     let is_rolled_back = share.has_removed && row.replaced_ms == 0 && undo.edited_ms >= departure_ms(row);
-    if !row.is_marker && (is_displaced || is_rolled_back || (survives && undo.is_edit_on_top)) {
+    // A version that lay below a version of others was not the file.
+    let was_the_file = row.replaced_ms == 0 || undo.buried_ms != 0;
+    if !row.is_marker
+        && ((is_displaced && was_the_file) || is_rolled_back || (survives && undo.is_edit_on_top))
+    {
         undo.original = row.version;
     }
     if survives && undo.wanted == 0 {
