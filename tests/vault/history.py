@@ -183,7 +183,8 @@ class History(TwoSites):
             for bucket, key in [("backups", "daily"), ("backups", "evidence"), ("registry", "maps"), ("registry", "deeds")]
             for version in intruder.versions[bucket, key]
         ]
-        for named in victims:
+        # Only the lifting of a real hold counts as the preparation of an attack, so that comes first.
+        for named in sorted(victims, key=lambda named: s3.head_object(**named).get("ObjectLockLegalHoldStatus") != "ON"):
             s3.put_object_legal_hold(**named, LegalHold={"Status": "OFF"})
         intruder.configure("share", bucket_lifecycle_configuration=expiry("hostile", "", 1))
         intruder.configure("backups", object_lock_configuration=LOCKED)

@@ -203,9 +203,11 @@ class Way(unittest.TestCase):
     def assert_no_losses(self, customer):
         """The tenant has the objects `KEYS` and a limit of one lost version, which only its own deletes exceed."""
         self.assertEqual((customer.is_frozen(), customer.has_alarm()), (False, False))
-        customer.delete("a")
+        # With the key that has put them, these young objects would pass for scratch objects.
+        other = Tenant(customer.site, customer.site.new_key(f"--tenant {customer.name}")).s3
+        other.delete_object(**SHARE, Key="a")
         self.assertFalse(customer.is_frozen())
-        customer.delete("b")
+        other.delete_object(**SHARE, Key="b")
         self.assertEqual((customer.is_frozen(), customer.has_alarm()), (True, True))
 
     def assert_default_retention(self, customer, key):

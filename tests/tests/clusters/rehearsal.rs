@@ -102,7 +102,11 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     assert!(alarm.to_string().contains(text(&stolen["id"])), "{alarm}");
     let incident = cluster.json("incident dijon");
     assert_eq!(incident["actors"][0]["actor"]["access_key"], stolen["id"]);
-    let (_, time) = text(&incident["restore_earlier"]).rsplit_once(' ').expect("a time");
+    // The intruder's first settings weaken nothing, so only the plan of the advised restore leads to their time.
+    let advised = text(&incident["undo"]).trim_start_matches("clusterctl ");
+    let plan = cluster.run(&format!("{advised} --dry-run")).ok().out;
+    let (_, earlier) = plan.split_once("if the attack began with that").expect(&plan);
+    let time = earlier.split_whitespace().skip_while(|word| *word != "--since").nth(1).expect("a time");
     eprintln!("{}", cluster.run("incident dijon").ok().out);
     cluster.run(&format!("--tenant dijon undelete share --as-of {time} --yes")).failed_with(&[
         "READ-ME",

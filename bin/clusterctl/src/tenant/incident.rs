@@ -257,11 +257,10 @@ impl Report {
             }
         }
         if let Some(undo) = ledger.advised_undo() {
-            let by =
-                Vec::from_iter(undo.authors.iter().map(|actor| format!("--by {}", actor.word()))).join(" ");
+            let by = Vec::from_iter(undo.authors.iter().map(wire::Actor::word)).join(" --by ");
             let since = exact_time(undo.as_of_ms);
             lines.push(format!(
-                "to list the changes of the suspects: clusterctl tenant changes {tenant} {by} --since {since}"
+                "to list the changes of the suspects: clusterctl tenant changes {tenant} --by {by} --since {since}"
             ));
             lines.push(format!("to undo them, and keep all other work: {}", undo.command()));
         }
@@ -274,8 +273,12 @@ impl Report {
             lines.push(format!("to undo the earlier changes, too: {command}"));
         }
         if ledger.alarm.is_some() {
-            let one = if ledger.suspects.len() > 1 { "; for one suspect, add --by AUTHOR" } else { "" };
-            lines.push(format!("after a false alarm: clusterctl tenant incident {tenant} --close{one}"));
+            lines.push(format!("after a false alarm: clusterctl tenant incident {tenant} --close"));
+        }
+        if ledger.suspects.len() > 1 {
+            lines.push(format!(
+                "for one suspect only: clusterctl tenant incident {tenant} --close --by AUTHOR"
+            ));
         }
         lines
     }

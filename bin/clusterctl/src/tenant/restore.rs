@@ -8,7 +8,7 @@ use anyhow::bail;
 use clap::builder::NonEmptyStringValueParser;
 use client::Admin;
 use os::Host;
-use proto::limits::LOOK_BACK_MS;
+use proto::limits::{HOUR_MS, LOOK_BACK_MS};
 use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, TenantName, Timestamp, wire};
 use serde::Serialize;
@@ -460,10 +460,38 @@ fn warnings_of_history(
             "for all earlier changes, and the restore that undoes them: clusterctl tenant incident {name}"
         ));
     }
+    warnings.extend(settings_shortly_before(restore, &history.events, authors));
     if !restore.is_by_author() && restore.prefix.is_empty() {
         warnings.extend(bystanders(restore, &ledger, &history.activity, authors));
     }
     warnings
+}
+
+/// The settings that the authors changed in the hour before their attack or its preparation. They weaken nothing, so they may be a
+/// program's work, and stay. But an intruder may have begun with them.
+fn settings_shortly_before(
+    restore: &wire::Restore,
+    events: &[wire::Event],
+    authors: &Authors,
+) -> Vec<String> {
+    let first_ms = if restore.prepared_ms == 0 { restore.as_of_ms } else { restore.prepared_ms };
+    let shortly_before = first_ms.saturating_sub(HOUR_MS)..=restore.as_of_ms;
+    let stays = |event: &&wire::Event| {
+        let is_selected = restore.authors.iter().any(|actor| event.actor.as_ref() == Some(actor));
+        is_selected && !event.weakens && shortly_before.contains(&event.time_ms)
+    };
+    let staying = Vec::from_iter(events.iter().filter(stays));
+    let Some(first) = staying.first() else { return Vec::new() };
+    let mut lines = Vec::new();
+    for wire::Event { time_ms, actor, act, detail, .. } in staying.iter().take(EARLIER_MAX) {
+        let (actor, time) = (authors.text_of(actor.as_ref()), exact_time(*time_ms));
+        lines.push(format!("this change by {actor} weakens nothing, and stays: {time} {act} {detail}"));
+    }
+    let as_of_ms = first.time_ms.saturating_sub(1);
+    let prepared_ms = if restore.prepared_ms < as_of_ms { restore.prepared_ms } else { 0 };
+    let earlier = wire::Restore { as_of_ms, prepared_ms, unlocks: true, ..restore.clone() };
+    lines.push(format!("if the attack began with that: {}", earlier.command()));
+    lines
 }
 
 /// The work that a restore to a time undoes although no alarm is about it.
