@@ -307,7 +307,8 @@ class History(TwoSites):
         main, second = self.main, self.second
         second.with_approval("vault accept --source")
         second.pull()
-        self.health(second, "VAULT_CONFLICT", "VAULT_KEYS_CHANGED", "VAULT_MASS_CHANGE")
+        # The few versions that the source has lost are young enough for scratch objects, so they are no mass change.
+        self.health(second, "VAULT_CONFLICT", "VAULT_KEYS_CHANGED")
         self.assertIn("--lost-locks", second.ctl("health", PROBLEM))
         second.open_firewall()
         main.ctl(f"vault restore backups {FROM_VAULT} --lost-locks")
