@@ -84,6 +84,21 @@ fn a_plan_names_prunings_that_may_be_imitated() {
     assert!(own_work.contains(&"1".into()) && !own_work.contains(&"0".into()), "{own_work:?}");
 }
 
+/// A program's key and an unused one are both undone. The plan names each file that both have changed, in whichever order.
+#[test]
+fn a_plan_names_the_work_of_a_program_beside_a_second_key() {
+    let mut cluster = Cluster::with_authors();
+    cluster.put_files("NIGHTLY", "b", 0..2);
+    cluster.delete_files("NIGHTLY", "b", 1..2);
+    let authors = ["NIGHTLY", "THIEF"].map(|id| message!(Actor, access_key: id));
+    let undo = message!(Restore, tenant: "t", as_of_ms: cluster.now_ms, authors: authors);
+    cluster.put_files("THIEF", "b", 0..1);
+    cluster.put_files("NIGHTLY", "b", 0..1);
+    cluster.put_files("NIGHTLY", "b", 5..6);
+    cluster.put_files("THIEF", "b", 5..6);
+    assert_eq!(cluster.named_for(undo, Doubt::OwnWork), ["0", "5"]);
+}
+
 /// An attack with a key that loses versions every day begins within the usual level. The plan names the losses of that day.
 #[test]
 fn a_plan_names_the_last_day_of_a_busy_key() {

@@ -52,7 +52,6 @@ pub(super) struct Content {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Damage {
     pub(super) key: &'static str,
-    pub(super) time_ms: u64,
     pub(super) disguise: Option<Disguise>,
 }
 
@@ -138,7 +137,7 @@ impl Truth {
             self.damage(hand.key, path, time_ms, true);
         } else if file.damages.is_empty() {
             // The intruder has taken only an older version.
-            file.damages.push(Damage { key: hand.key, time_ms, disguise: None });
+            file.damages.push(Damage { key: hand.key, disguise: None });
         }
         if ends_file {
             self.files.entry(path.clone()).or_default().present = None;
@@ -162,7 +161,7 @@ impl Truth {
             Some(Disguise::Scratch) => *self.missing.entry((path.bucket, key)).or_default() += 1,
             Some(Disguise::Routine) => {}
         }
-        file.damages.push(Damage { key, time_ms, disguise });
+        file.damages.push(Damage { key, disguise });
     }
 
     fn change_honestly(&mut self, hand: Hand, path: &Path) -> &mut File {

@@ -72,13 +72,13 @@ impl Authors {
         let row = &found.row;
         let is_undone = |author, dated_ms| self.undo(author, state.corrected_ms(dated_ms, tx.now), false);
         let mut share = Share::default();
-        if is_undone(row.author, arrival_ms(row)) {
-            share.has_added = true;
-            share.change = Some((row.author, arrival_ms(row)));
-        }
         if found.is_deleted() && is_undone(row.deleted_by, departure_ms(row)) {
             share.has_removed = true;
             share.change = Some((row.deleted_by, departure_ms(row)));
+        }
+        if is_undone(row.author, arrival_ms(row)) {
+            share.has_added = true;
+            share.change = Some((row.author, arrival_ms(row)));
         }
         if !has_history || share.has_added {
             return Ok(share);

@@ -181,6 +181,11 @@ fn watched<'a>(step: &'a Step<'_>, author: u64) -> Option<&'a WatchedAuthor> {
     authors.iter().find(|watched| watched.author == author && watched.bucket == step.progress.bucket)
 }
 
+/// Whether a selected author had changed the present bucket before the time of the restore. Only a plan knows that.
+pub(super) fn has_worked(step: &Step<'_>, author: u64) -> bool {
+    watched(step, author).is_some_and(|watched| watched.has_put || watched.has_removed)
+}
+
 /// A file returns. If its author replaced or deleted files before the attack, too, this change may have been its program's.
 pub(super) fn doubt_undone_change(step: &mut Step<'_>, undo: &KeyUndo) {
     if watched(step, undo.changed_by).is_some_and(|watched| watched.has_removed) {

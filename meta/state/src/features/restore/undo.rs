@@ -103,6 +103,7 @@ fn undo_key(
                 if found.row.version < step.progress.version {
                     pass(state, tx, step, found)?;
                 }
+                note_change(step, &mut undo, &share);
                 let is_pruned = undo.buried_ms != 0 && is_pruned_by_age(state, tx, step, found)?;
                 decide(&mut undo, found, &share, is_pruned);
             }
@@ -125,6 +126,15 @@ fn undo_key(
     }
 }
 
+/// Keeps the oldest change of the authors. One by the key of a program has priority, since it may be honest, and is the reason for a doubt.
+fn note_change(step: &Step<'_>, undo: &mut KeyUndo, share: &Share) {
+    let Some((author, time_ms)) = share.change else { return };
+    if review::has_worked(step, author) || !review::has_worked(step, undo.changed_by) {
+        undo.changed_by = author;
+        undo.changed_ms = time_ms;
+    }
+}
+
 /// Whether the routine of the bucket explains the deletion of a version, and no rule for older versions does.
 fn is_pruned_by_age(state: &GuardLayer, tx: &Tx<'_>, step: &Step<'_>, found: &Found) -> Result<bool> {
     if !found.is_deleted() {
@@ -141,10 +151,6 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     let row = &found.row;
     if found.table == t::OBJECTS {
         undo.current = row.version;
-    }
-    if let Some((author, time_ms)) = share.change {
-        undo.changed_by = author;
-        undo.changed_ms = time_ms;
     }
     // The deletion of a `null` version ends the file. That of another version only uncovers an older one.
     let is_ended_by_others = found.is_deleted() && !share.has_removed && !row.named;
