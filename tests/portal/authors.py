@@ -61,7 +61,7 @@ class Secretary(Town):
 
             # A double click makes one copy.
             places = {self.secretary.post("files/copy", **form).expect(303).location for _ in range(2)}
-            (name, content), = self.contents(bucket).items()
+            ((name, content),) = self.contents(bucket).items()
             self.assertRegex(name, r"^Conseil/Délibération 12 \(version of \d{4}-\d\d-\d\d \d\dh\d\d\)\.odt$")
             self.assertTrue(content == good and len(places) == 1)
             self.assertIn(name, self.secretary.get(places.pop()).expect(text="Current version").text)
@@ -106,7 +106,9 @@ class Attack(Town):
         self.put(self.honest, ["new"], "honest", "other")
         alarm = self.assert_text_only(self.chief.get("emergency"))
         self.assertRegex(alarm.text, r"110 files .* in +files +, probably since")
-        self.assertRegex(self.assert_text_only(self.chief.get(alarm.link("emergency/losses"))).text, "Usual level for a whole day: 0.* In all: 110 files")
+        self.assertRegex(
+            self.assert_text_only(self.chief.get(alarm.link("emergency/losses"))).text, "Usual level for a whole day: 0.* In all: 110 files"
+        )
 
         changes = self.assert_text_only(self.chief.get(alarm.link("history/author")))
         rest = self.chief.get(changes.link("&at=")).expect()
@@ -115,7 +117,9 @@ class Attack(Town):
         self.assertNotIn("ransom", self.chief.get(alarm.link("history/author") + "&bucket=other").expect().text)
 
         plan = self.assert_text_only(self.chief.get(alarm.link("emergency/undo"))).expect(text="The moment is a guess")
-        self.assertRegex(plan.text, "Files to restore 108 .* Added files to delete 1 .* Suspicious losses left in place 0 .*edited since: 2")
+        self.assertRegex(
+            plan.text, "Files to restore 108 .* Added files to delete 1 .* Suspicious losses left in place 0 .*edited since: 2"
+        )
         self.chief.post("emergency/undo", **plan.fields).expect(409, "Freeze the storage first")
         self.chief.post("emergency/freeze").expect(303)
         self.assert_text_only(self.undo(plan)).expect(text="Edited files left as they are: 2")
@@ -136,7 +140,9 @@ class Attack(Town):
         self.assertIn("And 10 more", by_time.text)
 
         advice = self.chief.get("emergency/undo").fields
-        choose = lambda **changes: self.chief.get("emergency/undo?" + "&".join(f"{name}={value}" for name, value in {**advice, **changes}.items()))
+        choose = lambda **changes: self.chief.get(
+            "emergency/undo?" + "&".join(f"{name}={value}" for name, value in {**advice, **changes}.items())
+        )
         self.assertEqual(choose().expect(text="is a guess").fields["since"], advice["since"])
         choose(date="2026-02-30").expect(400, "valid date")
         self.chief.get("emergency/undo?chosen=yes&typed=yes").expect(400, "at least one author")
