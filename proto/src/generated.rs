@@ -213,6 +213,7 @@ pub struct KeyNotice {
     pub suspended_ms: u64,
 }
 /// A restore of a tenant's buckets to a point in time.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Restore {
     #[prost(string, tag = "1")]
@@ -250,6 +251,7 @@ pub struct Restore {
     pub undoes_edits: bool,
 }
 /// The position of a restore, and its results so far. A plan has the same form.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreProgress {
     /// The bucket that is being restored; empty before the first one.
@@ -330,6 +332,7 @@ pub struct KeyUndo {
     pub has_lost_own: bool,
 }
 /// The evidence against which a plan checks each loss.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PlanReview {
     #[prost(message, repeated, tag = "1")]
@@ -2338,6 +2341,7 @@ pub struct TakeOver {
     pub freezes: bool,
 }
 /// Ends the alarms of a tenant's copy.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AcceptChanges {
     #[prost(string, tag = "1")]
@@ -4476,6 +4480,7 @@ pub struct DiskStatus {
     pub history: ::core::option::Option<DiskHistory>,
 }
 /// A long-running operation, such as a drain. Its remaining steps are derived from the map.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Task {
     /// Ids are never reused.
@@ -4723,6 +4728,7 @@ pub struct SetTask {
     #[prost(bytes = "bytes", tag = "4")]
     pub command_id: ::prost::bytes::Bytes,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetTaskReply {
     #[prost(message, optional, tag = "1")]
@@ -5256,6 +5262,7 @@ pub struct Thaw {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ThawReply {}
 /// Changes how a tenant's losses are watched. Absent fields are left unchanged.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetLossRules {
     #[prost(string, tag = "1")]
@@ -5429,6 +5436,7 @@ pub struct PurgeDeleted {
     pub until_ms: u64,
 }
 /// Runs one step of a restore on a copy of the state.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PlanRestore {
     #[prost(message, optional, tag = "1")]
@@ -5483,6 +5491,7 @@ pub struct BucketChange {
     pub now: ::core::option::Option<Bucket>,
 }
 /// Begins a restore as a task. A restore that runs already with the same arguments is returned.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BeginRestore {
     #[prost(message, optional, tag = "1")]
@@ -5495,6 +5504,7 @@ pub struct BeginRestore {
     #[prost(uint64, tag = "4")]
     pub bytes_total: u64,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BeginRestoreReply {
     #[prost(message, optional, tag = "1")]
@@ -7230,6 +7240,7 @@ pub struct PortalActReply {
     pub refusal: ::core::option::Option<PortalRefusal>,
 }
 /// A gateway reads for a person.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadPortal {
     #[prost(message, optional, tag = "1")]

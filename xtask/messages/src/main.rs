@@ -13,6 +13,22 @@ use anyhow::Context;
 /// The path of the generated code.
 const KEPT: &str = "proto/src/generated.rs";
 
+/// prost derives `Eq` and `Hash` only for messages without a map or a list of messages. These were released with both traits before
+/// they got such a field, or are a part of such a message.
+const COMPARABLE: [&str; 11] = [
+    "AcceptChanges",
+    "BeginRestore",
+    "BeginRestoreReply",
+    "PlanRestore",
+    "PlanReview",
+    "ReadPortal",
+    "Restore",
+    "RestoreProgress",
+    "SetLossRules",
+    "SetTaskReply",
+    "Task",
+];
+
 fn main() -> anyhow::Result<()> {
     fs::write(root()?.join(KEPT), generate()?)?;
     eprintln!("wrote {KEPT}");
@@ -28,6 +44,9 @@ fn generate() -> anyhow::Result<String> {
     let descriptors = protox::compile(files, [schema])?;
     let output = tempfile::tempdir()?;
     let mut config = prost_build::Config::new();
+    for name in COMPARABLE {
+        config.message_attribute(format!(".cadole.v1.{name}"), "#[derive(Eq, Hash)]");
+    }
     config.btree_map(["."]).bytes(["."]).out_dir(output.path()).compile_fds(descriptors)?;
     Ok(fs::read_to_string(output.path().join("cadole.v1.rs"))?)
 }
