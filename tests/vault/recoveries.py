@@ -1121,7 +1121,8 @@ class Import(Way):
         self.copy(customer)
         self.assertEqual((customer.is_frozen(), customer.has_alarm()), (False, False))
         source.delete("a", "b")
-        self.copy(customer, "--delete")
+        # For the operator who has imported them, these young objects would pass for scratch objects.
+        self.main.ctl("--tenant limits import s3 limits-source.toml share --delete --yes", user="bob")
         self.assertEqual((customer.is_frozen(), customer.has_alarm()), (True, True))
 
     def test_quotas(self):
