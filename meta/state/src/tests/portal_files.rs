@@ -379,7 +379,8 @@ fn an_administrator_undoes_one_author() {
             .trails
             .iter()
             .map(|it| (it.author.clone().unwrap().id(), it.is_suspect, it.series.iter().sum()));
-        assert_eq!(Vec::from_iter(trails), [(author("THIEF"), true, 120_u64), (author("NIGHTLY"), false, 1)]);
+        // The edit on top has replaced a version of the intruder, which is no loss.
+        assert_eq!(Vec::from_iter(trails), [(author("THIEF"), true, 120_u64)]);
 
         let advice = town.cluster.state.ledger("t").unwrap().advised_undo().unwrap();
         let undo = message!(PortalUndo, authors: [author("THIEF")], as_of_ms: advice.as_of_ms);
