@@ -242,7 +242,8 @@ impl Bucket<'_> {
             }
         }
         let has_returned = |number| now.contains_key(number) && !replay.versions.contains_key(number);
-        let may_be_meant = replay.has_other_restore && !replay.buried.is_empty();
+        // After another restore, the order of the numbers does not tell which version was the file before the attack.
+        let may_be_meant = replay.has_other_restore && (!replay.buried.is_empty() || restore.undoes_edits);
         if replay.is_uncertain || may_be_meant || replay.may_return.iter().any(has_returned) {
             return Ok(());
         }

@@ -202,7 +202,9 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
         note_edit(undo, row.deleted_by, departure_ms(row));
     }
     // A version that had left before the authors came did not lie between them and the file.
-    let had_left = found.is_deleted() && !is_taken && departure_ms(row) <= undo.buried_ms;
+    // If they have brought an old version back, they came later than that version's arrival.
+    let came_ms = if undo.buried_ms == 0 { 0 } else { undo.buried_ms.max(undo.changed_ms) };
+    let had_left = found.is_deleted() && !is_taken && departure_ms(row) <= came_ms;
     if !had_left {
         undo.buried_ms = 0;
         undo.is_edit_on_top = false;
