@@ -156,6 +156,12 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     let is_ended_by_others = found.is_deleted() && !share.has_removed && !row.named;
 
     if share.has_added {
+        // An old version that the authors have brought back below newer ones was never the file.
+        let returned_ms = share.change.map_or(0, |(_, time_ms)| time_ms);
+        if returned_ms > arrival_ms(row) && (1..=returned_ms).contains(&row.replaced_ms) && undo.original != 0
+        {
+            return;
+        }
         if is_ended_by_others {
             note_edit(undo, row.deleted_by, departure_ms(row));
         }
