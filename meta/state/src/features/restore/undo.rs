@@ -156,10 +156,9 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     let is_ended_by_others = found.is_deleted() && !share.has_removed && !row.named;
 
     if share.has_added {
-        // An old version that the authors have brought back below newer ones was never the file.
+        // If the authors have brought an old version back, a newer one that they met is the original, and none below.
         let returned_ms = share.change.map_or(0, |(_, time_ms)| time_ms);
-        if returned_ms > arrival_ms(row) && (1..=returned_ms).contains(&row.replaced_ms) && undo.original != 0
-        {
+        if returned_ms > arrival_ms(row) && undo.original != 0 {
             return;
         }
         if is_ended_by_others {
