@@ -263,6 +263,16 @@ impl Restore {
         Some(wider)
     }
 
+    /// One wider restore for each author of a suspicious loss, by the author's id. Some of these authors may be honest, and one
+    /// restore for all would undo their work.
+    pub fn widened_by_author(&self, files: &[DoubtfulFile], authors: &[Author]) -> Vec<(u64, Self)> {
+        let mut by_author = std::collections::BTreeMap::<u64, Vec<DoubtfulFile>>::new();
+        for file in files {
+            by_author.entry(file.author).or_default().push(file.clone());
+        }
+        by_author.into_iter().filter_map(|(id, files)| Some((id, self.widened(&files, authors)?))).collect()
+    }
+
     /// The command that begins this restore.
     pub fn command(&self) -> String {
         let time = |ms| Timestamp::from_millis(ms).to_exact_string();

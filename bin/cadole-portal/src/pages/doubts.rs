@@ -1,7 +1,5 @@
 //! The files that a restore leaves in doubt, and what an administrator can do about each kind.
 
-use std::collections::BTreeMap;
-
 use maud::{Markup, html};
 use proto::wire::{Doubt, DoubtfulFile, Restore, RestoreCounts};
 
@@ -53,16 +51,11 @@ impl Doubts<'_> {
         }
     }
 
-    /// One link for each author of a suspicious loss. Some of them may be honest, and one restore for all would undo their work.
     fn wider_restores(&self, restore: &Restore) -> Markup {
-        let mut by_author = BTreeMap::<u64, Vec<DoubtfulFile>>::new();
-        for file in self.files.iter().filter(|file| file.doubt() == Doubt::LossLeft) {
-            by_author.entry(file.author).or_default().push(file.clone());
-        }
         let l = self.page.language;
         html! {
-            @for (id, files) in &by_author {
-                @if let (Some(author), Some(wider)) = (self.authors.get(*id), restore.widened(files, &self.authors.all())) {
+            @for (id, wider) in restore.widened_by_author(self.files, &self.authors.all()) {
+                @if let Some(author) = self.authors.get(id) {
                     br;
                     a href=(undo::url(self.page, &wider)) {
                         (l.pick("Preview an undo that includes those by ", "Voir l’aperçu d’une annulation qui inclut celles de "))

@@ -1,7 +1,5 @@
 //! The files that a restore leaves in doubt, and what the operator can do about each kind.
 
-use std::collections::BTreeMap;
-
 use proto::text::quoted;
 use proto::wire::{self, Doubt, DoubtfulFile};
 use serde::Serialize;
@@ -73,16 +71,9 @@ impl Doubts<'_> {
         lines
     }
 
-    /// One command for each author of a suspicious loss. Some of them may be honest, and one command for all would undo their work.
     fn wider_restores(&self) -> Vec<String> {
-        let mut by_author = BTreeMap::<u64, Vec<DoubtfulFile>>::new();
-        for file in self.files.iter().filter(|file| file.doubt() == Doubt::LossLeft) {
-            by_author.entry(file.author).or_default().push(file.clone());
-        }
-        let known = self.authors.all();
         let mut lines = Vec::new();
-        for (author, files) in by_author {
-            let Some(wider) = self.restore.widened(&files, &known) else { continue };
+        for (author, wider) in self.restore.widened_by_author(self.files, &self.authors.all()) {
             lines.push(format!(
                 "if those by {} are the intruder's work: {}",
                 self.authors.text(author),
