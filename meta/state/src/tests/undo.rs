@@ -150,6 +150,34 @@ fn deleted_versions_hide_no_edit() {
     }
 }
 
+/// A restore brings the version back below the edit. The operator can still choose it afterwards.
+#[test]
+fn an_edit_stays_listed_after_the_deleted_original_is_back() {
+    let mut cluster = Cluster::with_authors();
+    cluster.enable_versioning();
+    let original = cluster.put_first("NIGHTLY");
+    let undo = by_thief(cluster.now_ms);
+    cluster.delete_version_of_first("THIEF", original);
+    cluster.put_first("OTHER");
+    cluster.restore_as(&undo, 0);
+    assert_eq!(names(&cluster.doubts(&undo)), [(&b"0"[..], Doubt::Edited)]);
+    cluster.restore_as(&wire::Restore { undoes_edits: true, ..undo }, 0);
+    assert_eq!(cluster.contents(0..1), "NIGHTLY");
+}
+
+/// An edit after the return of the original is no edit of the intruder's work.
+#[test]
+fn work_after_a_restore_is_not_listed() {
+    let mut cluster = Cluster::with_authors();
+    cluster.enable_versioning();
+    let original = cluster.put_first("NIGHTLY");
+    let undo = by_thief(cluster.now_ms);
+    cluster.delete_version_of_first("THIEF", original);
+    cluster.restore_as(&undo, 0);
+    cluster.put_first("OTHER");
+    assert_eq!(cluster.doubts(&undo), []);
+}
+
 /// A file that returns as a copy does not have the intruder's tags, by which a rule might delete it.
 #[test]
 fn a_copy_has_the_earlier_tags() {

@@ -82,8 +82,11 @@ impl Replay {
         // To bring the original back is no edit.
         let is_edit = |number: u64| Some(number) > newest(before) && Some(number) != own_newest;
         let has_new_top = added.iter().any(|(number, _)| is_edit(**number));
-        // A batch may first delete the authors' version by its id. Its marker then does not lie on top of that version.
-        let has_left = !is_null_on_top && newest(before).is_some_and(|number| !after.contains_key(&number));
+        // A batch may first delete the authors' versions by their ids. Its marker then lies on top of none of them.
+        let staying = before.keys().rfind(|number| after.contains_key(number));
+        let has_left = !is_null_on_top
+            && staying != before.keys().next_back()
+            && staying.is_none_or(|number| self.versions.contains_key(number));
         let is_on_top = has_new_top && !has_left;
         if is_damaged && (is_on_top || (is_null_on_top && newest(after) != newest(before))) {
             self.originals.extend(current(&self.versions).map(|(number, it)| (number, it.clone())));
@@ -242,8 +245,7 @@ impl Bucket<'_> {
             }
         }
         let has_returned = |number| now.contains_key(number) && !replay.versions.contains_key(number);
-        // After another restore, the order of the numbers does not tell which version was the file before the attack.
-        let may_be_meant = replay.has_other_restore && (!replay.buried.is_empty() || restore.undoes_edits);
+        let may_be_meant = replay.has_other_restore && !replay.buried.is_empty();
         if replay.is_uncertain || may_be_meant || replay.may_return.iter().any(has_returned) {
             return Ok(());
         }

@@ -1,5 +1,7 @@
 //! Selects the changes that a restore by author undoes.
 
+use std::ops::Range;
+
 use proto::wire;
 
 use super::rewind::Rewind;
@@ -30,6 +32,8 @@ pub(super) struct Share {
     pub(super) has_added: bool,
     /// They have deleted it, or have replaced it in a bucket that keeps no versions.
     pub(super) has_removed: bool,
+    /// They have deleted it, and others have brought it back. It was away between these times.
+    pub(super) absence_ms: Range<u64>,
     /// Its tags, ACL and lock without their changes, if these differ from the present ones.
     pub(super) properties: Option<Properties>,
     /// The author and the time of one of these changes.
@@ -119,6 +123,13 @@ impl Authors {
             share.properties = Some(wanted);
         } else if !share.has_removed {
             share.change = None;
+        }
+        // Others may have gone on from an older version meanwhile, and that edit is still on top.
+        if let Some((change, (deleted_ms, deleted_by))) = last_return
+            && is_undone(deleted_by, deleted_ms)
+        {
+            share.absence_ms = deleted_ms..change.time_ms;
+            share.change = share.change.or(Some((deleted_by, deleted_ms)));
         }
         Ok(share)
     }

@@ -7,6 +7,7 @@
 //! If others have changed the file on top of the authors' change, nobody knows whether their work is sound: they may have saved an
 //! encrypted file again. Such a file is *edited*. It stays as it is unless the restore says otherwise, and the plan names it.
 
+use bytes::Bytes;
 use proto::limits::NULL_VERSION;
 use proto::wire::{Doubt, KeyUndo};
 use proto::{BucketId, wire};
@@ -28,6 +29,25 @@ use crate::versions::walk::Found;
 /// The versions of a key that are read at once. A key with fewer is never divided between two steps.
 const CHUNK: usize = 16;
 
+/// The versions that a step has read in one scan.
+struct Page {
+    versions: Vec<Found>,
+    has_history: bool,
+    has_more: bool,
+    /// An earlier step may have passed the newest versions of this key.
+    first_key: Bytes,
+}
+
+impl Page {
+    /// All versions of a key, if the page has them. To read each touched key again would take most of the time of a restore.
+    fn whole_key(&self, key: &Bytes) -> Option<&[Found]> {
+        let start = self.versions.partition_point(|found| found.key < *key);
+        let end = self.versions.partition_point(|found| found.key <= *key);
+        let may_be_cut = *key == self.first_key || (self.has_more && end == self.versions.len());
+        if may_be_cut { None } else { Some(&self.versions[start..end]) }
+    }
+}
+
 /// Handles about `limit` versions behind the position of the step, and returns their number. Returns at least `limit` unless the
 /// bucket is done.
 pub(super) fn undo_versions(
@@ -37,12 +57,13 @@ pub(super) fn undo_versions(
     limit: usize,
 ) -> Result<usize> {
     let mut read = 0;
-    if step.progress.undo.is_some() && !undo_key(state, tx, step, limit, &mut read)? {
+    if step.progress.undo.is_some() && !undo_key(state, tx, step, None, limit, &mut read)? {
         return Ok(limit);
     }
-    let (found, has_more) = step.read_on(state, tx, limit)?;
-    let has_history = step.walk().has_history(&tx.view(), &found)?;
-    for found in found {
+    let (versions, has_more) = step.read_on(state, tx, limit)?;
+    let has_history = step.walk().has_history(&tx.view(), &versions)?;
+    let page = Page { versions, has_history, has_more, first_key: step.progress.key.clone() };
+    for found in &page.versions {
         // `undo_key` has read all versions of its key, and has left the position behind them.
         if found.key == step.progress.key && found.row.version >= step.progress.version {
             continue;
@@ -50,8 +71,8 @@ pub(super) fn undo_versions(
         if read >= limit || state.is_spent(tx) || step.has_full_page() {
             return Ok(limit);
         }
-        if step.authors.share_in(state, tx, step.walk(), &found, has_history)?.change.is_none() {
-            pass(state, tx, step, &found)?;
+        if step.authors.share_in(state, tx, step.walk(), found, has_history)?.change.is_none() {
+            pass(state, tx, step, found)?;
             if !found.is_deleted() {
                 step.keep(&found.row);
             }
@@ -64,7 +85,7 @@ pub(super) fn undo_versions(
             step.progress.version = u64::MAX;
         }
         step.progress.undo = Some(KeyUndo { below: u64::MAX, ..Default::default() });
-        if !undo_key(state, tx, step, limit, &mut read)? {
+        if !undo_key(state, tx, step, Some(&page), limit, &mut read)? {
             return Ok(limit);
         }
     }
@@ -86,15 +107,28 @@ fn undo_key(
     state: &mut GuardLayer,
     tx: &mut Tx<'_>,
     step: &mut Step<'_>,
+    page: Option<&Page>,
     limit: usize,
     read: &mut usize,
 ) -> Result<bool> {
     let mut undo = step.progress.undo.take().unwrap_or_default();
     let chunk = CHUNK.min(limit);
+    let known = page.and_then(|page| page.whole_key(&step.progress.key)).filter(|all| all.len() < chunk);
     loop {
-        let versions = step.walk().read_key(state, &tx.view(), (&step.progress.key, undo.below), chunk)?;
-        let has_history = step.walk().has_history(&tx.view(), &versions)?;
-        for found in &versions {
+        let read_now;
+        let versions = match known {
+            Some(all) => all,
+            None => {
+                read_now =
+                    step.walk().read_key(state, &tx.view(), (&step.progress.key, undo.below), chunk)?;
+                &read_now
+            }
+        };
+        let has_history = match page {
+            Some(page) if known.is_some() => page.has_history,
+            _ => step.walk().has_history(&tx.view(), versions)?,
+        };
+        for found in versions {
             let share = step.authors.share_in(state, tx, step.walk(), found, has_history)?;
             if undo.is_decided {
                 tx.work += work_of(&found.row);
@@ -156,9 +190,9 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     let is_ended_by_others = found.is_deleted() && !share.has_removed && !row.named;
 
     if share.has_added {
-        // If the authors have brought an old version back, a newer one that they met is the original, and none below.
+        // A version that the authors have brought back lies at its old number. If a newer one was there, that one was the file.
         let returned_ms = share.change.map_or(0, |(_, time_ms)| time_ms);
-        if returned_ms > arrival_ms(row) && undo.original != 0 {
+        if returned_ms > arrival_ms(row) && (1..=returned_ms).contains(&undo.first_arrival_ms) {
             return;
         }
         if is_ended_by_others {
@@ -185,14 +219,16 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     // A key has one `null` version at a time, so a later one of others has its place.
     let is_displaced = is_taken && !row.named && undo.edited_ms >= departure_ms(row);
     let survives = !found.is_deleted() || (is_taken && !is_displaced);
-    // The authors have deleted the current version, so others have gone on from an older one, or from none.
-    let is_rolled_back = share.has_removed && row.replaced_ms == 0 && undo.edited_ms >= departure_ms(row);
     // A version that lay below a version of others was not the file.
     let was_the_file = row.replaced_ms == 0 || undo.buried_ms != 0;
-    if !row.is_marker
-        && ((is_displaced && was_the_file) || is_rolled_back || (survives && undo.is_edit_on_top))
-    {
+    let is_original = (is_displaced && was_the_file)
+        || is_rolled_back(undo, row, share)
+        || (survives && undo.is_edit_on_top);
+    if is_original && !row.is_marker {
         undo.original = row.version;
+    }
+    if survives || is_displaced {
+        undo.first_arrival_ms = arrival_ms(row);
     }
     if survives && undo.wanted == 0 {
         undo.wanted = row.version;
@@ -213,6 +249,15 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     if !had_left {
         undo.buried_ms = 0;
         undo.is_edit_on_top = false;
+    }
+}
+
+/// Whether the authors have deleted this version while it was current, and others have then gone on from an older one, or from none.
+fn is_rolled_back(undo: &KeyUndo, row: &wire::ObjectRow, share: &Share) -> bool {
+    if share.has_removed {
+        row.replaced_ms == 0 && undo.edited_ms >= departure_ms(row)
+    } else {
+        share.absence_ms.contains(&undo.first_arrival_ms)
     }
 }
 
@@ -301,11 +346,6 @@ fn finish(state: &mut GuardLayer, tx: &mut Tx<'_>, step: &mut Step<'_>, undo: &K
         review::doubt(step, Doubt::Edited, undo.edited_by, undo.edited_ms);
     }
 
-    let current = version_of_key(state, tx, step, undo.current)?;
-    let is_current_theirs = match &current {
-        Some(current) => step.authors.share_in(state, tx, step.walk(), current, true)?.has_added,
-        None => false,
-    };
     match wanted {
         Some(wanted) if wanted.row.version != undo.current => {
             if undo.needs_copy {
@@ -323,6 +363,10 @@ fn finish(state: &mut GuardLayer, tx: &mut Tx<'_>, step: &mut Step<'_>, undo: &K
         }
         Some(_) => {}
         None => {
+            let is_current_theirs = match version_of_key(state, tx, step, undo.current)? {
+                Some(current) => step.authors.share_in(state, tx, step.walk(), &current, true)?.has_added,
+                None => false,
+            };
             if is_current_theirs {
                 step.count_newer_key();
             }
