@@ -34,6 +34,8 @@ pub struct Piece {
     pub part: Option<(CommandId, u32)>,
     /// See [`ObjectHint::encryption`](proto::ObjectHint::encryption).
     pub encryption: Bytes,
+    /// The time by which a salvage orders the version among the puts of its key, if that is not the present time.
+    pub dated: Option<proto::Timestamp>,
 }
 
 /// Bytes that are written, and not committed.
@@ -54,6 +56,14 @@ impl<E: Env> Cluster<E> {
     /// Sends any request to the metadata service.
     pub async fn ask<R: Request>(&self, request: R) -> Result<R::Reply, Error> {
         self.session.ask(request).await
+    }
+
+    /// The level that the cluster has reached. Servers that know no vaults count as the first level.
+    pub async fn level(&self) -> Result<proto::Level, Error> {
+        match self.ask(wire::GetVault::default()).await {
+            Err(Error::Refused(_)) => Ok(proto::Level::FIRST),
+            reply => Ok(proto::Level::from_wire(reply?.level)),
+        }
     }
 
     /// The id for a new command.
@@ -96,7 +106,7 @@ impl<E: Env> Bucket<E> {
     ) -> Result<Stored, PutError> {
         let options =
             PutOptions { size_hint: Some(piece.range.end - piece.range.start), ..PutOptions::default() };
-        let put = Put::new(self, key, options).encrypted(piece.encryption);
+        let put = Put::new(self, key, options).encrypted(piece.encryption).dated(piece.dated);
         piece
             .part
             .into_iter()

@@ -89,7 +89,11 @@ mod options;
 mod portal;
 mod protect;
 mod put;
+#[doc(hidden)]
+pub mod read_back;
 mod resumable;
+#[doc(hidden)]
+pub mod rewrite;
 mod session;
 mod source;
 mod suspects;

@@ -67,8 +67,12 @@ impl<'a, E: Env, S: SourceStore> Download<'a, E, S> {
             if done.offset > 0 && range.end <= self.stored_size(&done, done.offset)? {
                 continue;
             }
-            let piece =
-                Piece { range, part: is_staged.then_some((upload, number)), encryption: Bytes::new() };
+            let piece = Piece {
+                dated: None,
+                range,
+                part: is_staged.then_some((upload, number)),
+                encryption: Bytes::new(),
+            };
             let (stored, next) = self.import.retry(|| self.store(piece.clone(), done.clone())).await?;
             if is_staged {
                 self.stage(start, stored.extents, next.crc32c).await?;

@@ -80,8 +80,9 @@ pub fn sample_bytes(cipher: Option<&Cipher>, size: u64, bytes_max: u64) -> u64 {
 }
 
 /// Decrypts a whole object, and computes the MD5 of its ETag.
-struct EtagCheck {
-    decryptor: Decryptor,
+pub struct EtagCheck {
+    /// `None` for an object that is not encrypted.
+    decryptor: Option<Decryptor>,
     /// With the plain sizes of the parts.
     facts: S3Facts,
     offset: u64,
@@ -91,13 +92,29 @@ struct EtagCheck {
 }
 
 impl EtagCheck {
+    /// The check of an object that is not encrypted. `None` for an encrypted one, and for one without an MD5. `facts` are those of a
+    /// get.
+    pub fn of_plain(facts: &S3Facts) -> Option<Self> {
+        let lacks_sizes = facts.parts > 0 && facts.part_sizes.is_empty();
+        if facts.encryption.is_some() || facts.md5.is_empty() || lacks_sizes {
+            return None;
+        }
+        Some(Self {
+            decryptor: None,
+            facts: facts.clone(),
+            offset: 0,
+            part: Md5::new(),
+            parts: (Md5::new(), 0),
+        })
+    }
+
     /// `facts` are those of a get, since listings have no salts and no sizes of parts.
     ///
     /// # Errors
     ///
     /// When the list of parts is not authentic, or does not fit the size.
     fn new(cipher: &Cipher, facts: S3Facts, stored_size: u64) -> Result<Self, NotAuthentic> {
-        let decryptor = cipher.decryptor(&facts, stored_size, None)?;
+        let decryptor = Some(cipher.decryptor(&facts, stored_size, None)?);
         let facts = S3Facts { part_sizes: plain_part_sizes(&facts), ..facts };
         Ok(Self { decryptor, facts, offset: 0, part: Md5::new(), parts: (Md5::new(), 0) })
     }
@@ -107,8 +124,11 @@ impl EtagCheck {
     /// # Errors
     ///
     /// When a segment is not authentic, or the object is longer than its parts.
-    fn update(&mut self, stored: Bytes) -> Result<(), NotAuthentic> {
-        let mut plain = self.decryptor.push(&stored)?;
+    pub fn update(&mut self, stored: Bytes) -> Result<(), NotAuthentic> {
+        let mut plain = match &mut self.decryptor {
+            Some(decryptor) => decryptor.push(&stored)?,
+            None => stored,
+        };
         while !plain.is_empty() {
             let found = part_at(&self.facts.part_sizes, self.offset).filter(|_| self.facts.parts > 0);
             let (part, _, left) = found.unwrap_or((0, 0, u64::MAX));
@@ -121,10 +141,11 @@ impl EtagCheck {
     }
 
     /// Whether the bytes so far are those from which the ETag was made.
-    fn matches(mut self) -> bool {
+    pub fn matches(mut self) -> bool {
         self.end_parts(self.facts.parts as usize);
         let md5 = if self.facts.parts == 0 { self.part } else { self.parts.0 };
-        self.decryptor.finish().is_ok() && md5.finalize()[..] == self.facts.md5[..]
+        self.decryptor.is_none_or(|decryptor| decryptor.finish().is_ok())
+            && md5.finalize()[..] == self.facts.md5[..]
     }
 
     fn end_parts(&mut self, parts: usize) {

@@ -235,6 +235,8 @@ with_commands!({
     ListPoints -> ListPointsReply, "list-points", Meta, nobody, [Viewer, Reader, Operator];
     FindMissing -> FindMissingReply, "find-missing", Meta, nobody, [Importer];
     GetStaged -> GetStagedReply, "get-staged", Meta, nobody, [Importer, Operator];
+    PlanReturn -> PlanReturnReply, "plan-return", Meta, nobody, [Operator];
+    GetDecision -> GetDecisionReply, "get-decision", Meta, nobody, [Operator];
 
     RaftVote -> RaftVoteReply, "raft-vote", Meta, nobody, [Meta];
     RaftAppend -> RaftAppendReply, "raft-append", Meta, nobody, [Meta];

@@ -330,6 +330,9 @@ pub struct KeyUndo {
     /// The authors have deleted or replaced a version of their own.
     #[prost(bool, tag = "15")]
     pub has_lost_own: bool,
+    /// The earliest arrival among the versions so far that others have put, and that would exist without the authors; 0 for none.
+    #[prost(uint64, tag = "16")]
+    pub first_arrival_ms: u64,
 }
 /// The evidence against which a plan checks each loss.
 #[derive(Eq, Hash)]
@@ -418,6 +421,9 @@ pub struct RestoreCounts {
     /// Versions from before level 5.
     #[prost(uint64, tag = "20")]
     pub without_author: u64,
+    /// In a restore to a time: the versions that existed then. It is absent below level 5.
+    #[prost(uint64, optional, tag = "21")]
+    pub existed: ::core::option::Option<u64>,
 }
 /// The cluster's settings of encryption.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1584,6 +1590,9 @@ pub struct WriteShard {
     /// a salvage, and only with a certificate that was issued after the restore.
     #[prost(bool, tag = "8")]
     pub is_salvage: bool,
+    /// An operator offers a shard of a stripe that cannot be decoded. The node takes it only if it cannot obtain the shard itself.
+    #[prost(bool, tag = "9")]
+    pub is_offer: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteShardReply {}
@@ -2340,6 +2349,45 @@ pub struct TakeOver {
     #[prost(bool, tag = "4")]
     pub freezes: bool,
 }
+/// From level 5 on: a take-over in which some tenants get an earlier state than the others.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TakeOverByTenant {
+    #[prost(message, optional, tag = "1")]
+    pub take_over: ::core::option::Option<TakeOver>,
+    #[prost(message, repeated, tag = "2")]
+    pub tenants: ::prost::alloc::vec::Vec<TenantTime>,
+}
+/// The state that a recovery gives to one tenant.
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TenantTime {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// Without authors, the tenant gets the points of this time. With authors, it gets the same points as all others, but without
+    /// the changes that these authors have made after this time.
+    #[prost(uint64, tag = "2")]
+    pub as_of_ms: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub authors: ::prost::alloc::vec::Vec<Actor>,
+    /// With authors, the buckets get the settings of this time, or if it is 0 those of `as_of_ms`.
+    #[prost(uint64, tag = "4")]
+    pub prepared_ms: u64,
+}
+/// The position of a walk that leaves out the changes of some authors.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Sieve {
+    /// The last version that was seen.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// That version was the authors'.
+    #[prost(bool, tag = "3")]
+    pub is_theirs: bool,
+    /// The key has got its version `null`.
+    #[prost(bool, tag = "4")]
+    pub has_null: bool,
+}
 /// Ends the alarms of a tenant's copy.
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2360,7 +2408,8 @@ pub struct AcceptChanges {
         u64,
     >,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VaultRow {
     #[prost(enumeration = "SitePhase", tag = "1")]
     pub phase: i32,
@@ -2391,6 +2440,9 @@ pub struct VaultRow {
     /// From level 4 on: the sealing keys of the last drill.
     #[prost(fixed64, repeated, tag = "12")]
     pub drilled_keys: ::prost::alloc::vec::Vec<u64>,
+    /// From level 5 on: the tenants that have had a time of their own in `take_over`.
+    #[prost(message, repeated, tag = "13")]
+    pub tenant_times: ::prost::alloc::vec::Vec<TenantTime>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Walk {
@@ -2410,6 +2462,9 @@ pub struct Walk {
     /// Versions without bytes, or whose number belongs to a deleted version with other content. They stay in their recovery point.
     #[prost(uint64, tag = "7")]
     pub versions_skipped: u64,
+    /// From level 5 on.
+    #[prost(message, optional, tag = "8")]
+    pub sieve: ::core::option::Option<Sieve>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PullState {
@@ -2523,6 +2578,9 @@ pub struct Point {
     /// The number of rows with `is_missing`.
     #[prost(uint64, tag = "6")]
     pub missing: u64,
+    /// From level 5 on: like `time_ms`, but by the source's clock. Recoveries compare it with the source's own times.
+    #[prost(uint64, tag = "7")]
+    pub source_ms: u64,
 }
 /// The copy of one collection. Changes go to the open point, which follows the newest one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2591,6 +2649,11 @@ pub struct Stay {
     /// A retention in COMPLIANCE mode keeps the row until this time.
     #[prost(uint64, tag = "3")]
     pub locked_until_ms: u64,
+    /// From level 5 on: the author and the source's time of the version's removal. Without an author, the time is the vault's.
+    #[prost(fixed64, tag = "4")]
+    pub left_by: u64,
+    #[prost(uint64, tag = "5")]
+    pub left_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SitesStatus {
@@ -5831,7 +5894,7 @@ pub struct ChangeRequest {
     /// Command ids within the change are empty.
     #[prost(
         oneof = "change_request::Change",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40"
     )]
     pub change: ::core::option::Option<change_request::Change>,
 }
@@ -5901,6 +5964,9 @@ pub mod change_request {
         /// This change needs level 4.
         #[prost(message, tag = "39")]
         Recode(super::Recode),
+        /// This change needs level 5.
+        #[prost(message, tag = "40")]
+        TakeOverByTenant(super::TakeOverByTenant),
     }
 }
 /// Revokes all certificates that were issued to an identity until a time, and their renewals.
@@ -7696,6 +7762,11 @@ pub struct CopyRow {
     /// From level 5 on: as in `ObjectRow`.
     #[prost(fixed64, tag = "5")]
     pub author: u64,
+    #[prost(uint64, tag = "6")]
+    pub decided_ms: u64,
+    /// Only in a listing `with_history`.
+    #[prost(message, optional, tag = "7")]
+    pub stay: ::core::option::Option<Stay>,
 }
 /// Lists the collections of a cluster that serves, by name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7746,6 +7817,9 @@ pub struct ListRows {
     /// Instead of a point: the versions that the source has dropped or altered despite a retention in COMPLIANCE mode.
     #[prost(bool, tag = "4")]
     pub lost_locks: bool,
+    /// From level 5 on: the rows of all earlier points, too.
+    #[prost(bool, tag = "5")]
+    pub with_history: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListRowsReply {
@@ -7780,6 +7854,20 @@ pub struct ReadChangesReply {
     pub state: ::core::option::Option<CollectionState>,
     #[prost(message, optional, tag = "6")]
     pub lineage: ::core::option::Option<Lineage>,
+    /// From level 5 on: the authors of the removals, as far as the source knows them, and the cluster time of this page.
+    #[prost(message, repeated, tag = "7")]
+    pub removals: ::prost::alloc::vec::Vec<Removal>,
+    #[prost(uint64, tag = "8")]
+    pub source_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Removal {
+    #[prost(message, optional, tag = "1")]
+    pub name: ::core::option::Option<RowName>,
+    #[prost(fixed64, tag = "2")]
+    pub author: u64,
+    #[prost(uint64, tag = "3")]
+    pub time_ms: u64,
 }
 /// Like `GetObject` with `row`, for at most `limits::COPY_ROWS_MAX` versions.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7887,6 +7975,9 @@ pub struct CopyRows {
     pub added: ::prost::alloc::vec::Vec<Arrival>,
     #[prost(message, repeated, tag = "4")]
     pub removed: ::prost::alloc::vec::Vec<RowName>,
+    /// From level 5 on: as in `ReadChangesReply`.
+    #[prost(message, repeated, tag = "5")]
+    pub removals: ::prost::alloc::vec::Vec<Removal>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyRowsReply {}
@@ -7908,6 +7999,77 @@ pub struct ImportVersions {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ImportVersionsReply {}
+/// From level 5 on: gives at most `limits::COPY_ROWS_MAX` versions of one of the cluster's own buckets the state that they have in
+/// a recovery point. They keep their numbers, times, authors, tags and locks. For a tenant, `added` has the records of authors.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReturnVersions {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command_id: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub collection: ::core::option::Option<Collection>,
+    /// The point has all changes before this time, by the clock of its source.
+    #[prost(uint64, tag = "3")]
+    pub point_ms: u64,
+    /// The command only repeats the decisions of the point, so each later one stays. Otherwise it is the latest decision itself.
+    #[prost(bool, tag = "4")]
+    pub keeps_later: bool,
+    #[prost(message, repeated, tag = "5")]
+    pub added: ::prost::alloc::vec::Vec<Arrival>,
+    /// Versions that the point lacks. They are deleted first.
+    #[prost(message, repeated, tag = "6")]
+    pub removed: ::prost::alloc::vec::Vec<Surplus>,
+    /// With `keeps_later`: the whole collection has the changes of the point now.
+    #[prost(bool, tag = "7")]
+    pub is_complete: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Surplus {
+    #[prost(message, optional, tag = "1")]
+    pub name: ::core::option::Option<RowName>,
+    /// The time at which the point's newest version of this key became current; 0 if the point lacks the key.
+    #[prost(uint64, tag = "2")]
+    pub key_decided_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReturnVersionsReply {}
+/// Says what a `ReturnVersions` would do. The arrivals need no bytes, and the bucket need not exist.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlanReturn {
+    #[prost(message, optional, tag = "1")]
+    pub order: ::core::option::Option<ReturnVersions>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlanReturnReply {
+    /// One for each entry of the order.
+    #[prost(enumeration = "Need", repeated, tag = "1")]
+    pub added: ::prost::alloc::vec::Vec<i32>,
+    #[prost(enumeration = "Need", repeated, tag = "2")]
+    pub removed: ::prost::alloc::vec::Vec<i32>,
+    /// The present versions `null` that would make room for added ones.
+    #[prost(uint64, tag = "3")]
+    pub displaced: u64,
+}
+/// From level 5 on: says when the content of a key was last decided, by a put, a deletion or a recovery.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetDecision {
+    #[prost(message, optional, tag = "1")]
+    pub collection: ::core::option::Option<Collection>,
+    /// Empty to ask only for `recovered_ms`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetDecisionReply {
+    /// 0 for a key of which nothing is known.
+    #[prost(uint64, tag = "1")]
+    pub decided_ms: u64,
+    /// The time is not that of the put of the key's newest version.
+    #[prost(bool, tag = "2")]
+    pub is_of_recovery: bool,
+    /// As in `BucketRow` or `TenantRow`.
+    #[prost(uint64, tag = "3")]
+    pub recovered_ms: u64,
+}
 /// Appends to the bytes of a large version, which are kept for a week after their last piece. A piece at offset 0 first drops
 /// all earlier pieces.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7968,6 +8130,9 @@ pub struct Completion {
     /// The vault's time before the puller asked for the summary.
     #[prost(uint64, tag = "3")]
     pub time_ms: u64,
+    /// From level 5 on: as in `Point`.
+    #[prost(uint64, tag = "4")]
+    pub source_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MarkCopyReply {}
@@ -7986,6 +8151,9 @@ pub struct NotePull {
     /// The sum of the digests of all other collections. If their newest points have this sum, they hold for `time_ms`, too.
     #[prost(bytes = "bytes", tag = "5")]
     pub unchanged_digest: ::prost::bytes::Bytes,
+    /// From level 5 on: the source's time of the look.
+    #[prost(uint64, tag = "6")]
+    pub source_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NotePullReply {}
@@ -8011,6 +8179,64 @@ pub struct NoteVaultDrill {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NoteVaultDrillReply {}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Need {
+    Unspecified = 0,
+    /// The bucket agrees with the point.
+    Nothing = 1,
+    /// The version is there, and gets the tags, the ACL or the lock of the point.
+    Properties = 2,
+    /// The version returns from its grace period.
+    Undelete = 3,
+    /// The version returns with the bytes of the vault.
+    Bytes = 4,
+    Delete = 5,
+    /// A later decision stays.
+    KeepLater = 6,
+    /// A lock keeps the version that the point lacks.
+    Locked = 7,
+    /// Another version has the number of this one, or is newer and has a lower number.
+    Conflict = 8,
+    /// The version is there, and only learns when it became current.
+    Time = 9,
+}
+impl Need {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "NEED_UNSPECIFIED",
+            Self::Nothing => "NEED_NOTHING",
+            Self::Properties => "NEED_PROPERTIES",
+            Self::Undelete => "NEED_UNDELETE",
+            Self::Bytes => "NEED_BYTES",
+            Self::Delete => "NEED_DELETE",
+            Self::KeepLater => "NEED_KEEP_LATER",
+            Self::Locked => "NEED_LOCKED",
+            Self::Conflict => "NEED_CONFLICT",
+            Self::Time => "NEED_TIME",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "NEED_UNSPECIFIED" => Some(Self::Unspecified),
+            "NEED_NOTHING" => Some(Self::Nothing),
+            "NEED_PROPERTIES" => Some(Self::Properties),
+            "NEED_UNDELETE" => Some(Self::Undelete),
+            "NEED_BYTES" => Some(Self::Bytes),
+            "NEED_DELETE" => Some(Self::Delete),
+            "NEED_KEEP_LATER" => Some(Self::KeepLater),
+            "NEED_LOCKED" => Some(Self::Locked),
+            "NEED_CONFLICT" => Some(Self::Conflict),
+            "NEED_TIME" => Some(Self::Time),
+            _ => None,
+        }
+    }
+}
 /// One entry of the Raft log.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
@@ -8038,7 +8264,7 @@ pub struct Command {
     pub following: ::prost::alloc::vec::Vec<Command>,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 156, 157, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 158, 159, 160, 161, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 156, 157, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 158, 159, 160, 161, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 170, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -8186,6 +8412,8 @@ pub mod command {
         CopyRows(super::CopyRows),
         #[prost(message, tag = "66")]
         ImportVersions(super::ImportVersions),
+        #[prost(message, tag = "170")]
+        ReturnVersions(super::ReturnVersions),
         #[prost(message, tag = "67")]
         StagePiece(super::StagePiece),
         #[prost(message, tag = "68")]
@@ -8465,6 +8693,9 @@ pub struct TenantRow {
     pub rate_limit: ::core::option::Option<RateLimit>,
     #[prost(message, optional, tag = "6")]
     pub audit_usage: ::core::option::Option<AuditUsage>,
+    /// From level 5 on: as in `BucketRow`, for the tenant's settings, access keys and list of buckets.
+    #[prost(uint64, tag = "7")]
+    pub recovered_ms: u64,
 }
 /// The bytes that a tenant has added to the audit log on one day.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8556,6 +8787,9 @@ pub struct BucketRow {
     /// From level 5 on.
     #[prost(message, optional, tag = "36")]
     pub routine: ::core::option::Option<Routine>,
+    /// From level 5 on: a recovery has brought back all changes before this time; 0 for none.
+    #[prost(uint64, tag = "37")]
+    pub recovered_ms: u64,
 }
 /// The settings of a bucket, as a vault copies them.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8602,6 +8836,9 @@ pub struct TenantRecord {
     /// From level 4 on: the tenant is removed, and the record has only its keys and their erasures.
     #[prost(bool, tag = "8")]
     pub is_removed: bool,
+    /// From level 5 on: the restore that the tenant's alarm advises, while there is one.
+    #[prost(message, optional, tag = "9")]
+    pub advised_undo: ::core::option::Option<Restore>,
 }
 /// The progress of a bucket deletion. A task is deleting the bucket's contents, and the bucket's name is already free.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8659,6 +8896,9 @@ pub struct HistoryRow {
     pub author: u64,
     #[prost(fixed64, tag = "9")]
     pub deleted_by: u64,
+    /// From level 5 on, for a change of a version: a recovery has only repeated an earlier decision.
+    #[prost(bool, tag = "10")]
+    pub is_repeated: bool,
 }
 /// The settings that may be large, and so are kept out of `BucketRow`. A bucket without such settings has no row.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8772,6 +9012,10 @@ pub struct ObjectRow {
     pub author: u64,
     #[prost(fixed64, tag = "20")]
     pub deleted_by: u64,
+    /// From level 5 on: the time of the decision that has made the version current, if that is not its put; 0 otherwise. In the table
+    /// `deleted`: the time of the decision to delete it, if a recovery has only repeated that decision.
+    #[prost(uint64, tag = "21")]
+    pub decided_ms: u64,
 }
 /// The row (content, 0) has the reference count. A row (content, end) has a run of extents that ends at the byte offset `end`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9240,7 +9484,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -9490,6 +9734,12 @@ pub mod request {
         CopyRows(super::CopyRows),
         #[prost(message, tag = "209")]
         ImportVersions(super::ImportVersions),
+        #[prost(message, tag = "270")]
+        ReturnVersions(super::ReturnVersions),
+        #[prost(message, tag = "271")]
+        PlanReturn(super::PlanReturn),
+        #[prost(message, tag = "272")]
+        GetDecision(super::GetDecision),
         #[prost(message, tag = "210")]
         StagePiece(super::StagePiece),
         #[prost(message, tag = "211")]
@@ -9543,7 +9793,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -9787,6 +10037,12 @@ pub mod response {
         CopyRows(super::CopyRowsReply),
         #[prost(message, tag = "209")]
         ImportVersions(super::ImportVersionsReply),
+        #[prost(message, tag = "270")]
+        ReturnVersions(super::ReturnVersionsReply),
+        #[prost(message, tag = "271")]
+        PlanReturn(super::PlanReturnReply),
+        #[prost(message, tag = "272")]
+        GetDecision(super::GetDecisionReply),
         #[prost(message, tag = "210")]
         StagePiece(super::StagePieceReply),
         #[prost(message, tag = "211")]

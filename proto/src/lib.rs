@@ -34,6 +34,7 @@ mod pages;
 pub mod portal;
 pub mod public;
 mod recode;
+pub mod recovery;
 pub mod serial;
 pub mod settings;
 mod sites;

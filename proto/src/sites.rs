@@ -23,7 +23,7 @@ pub(crate) fn vault_level(has_newer_field: bool) -> Level {
 
 /// The level of a command that adds these rows.
 pub(crate) fn level_of_rows(added: &[Arrival]) -> Level {
-    if added.iter().flat_map(|arrival| &arrival.row).any(|row| row.author != 0) {
+    if added.iter().flat_map(|arrival| &arrival.row).any(|row| row.author != 0 || row.decided_ms != 0) {
         return Level::AUTHORS;
     }
     let is_newer = |row: &CopyRow| row.is_missing || row.object().s3.iter().any(|facts| facts.is_public);

@@ -1,8 +1,10 @@
 //! Collects the changes that one command makes.
 
+use std::collections::BTreeMap;
+
 use proto::limits::{COPY_ROWS_MAX, INLINE_BYTES_MAX};
 use proto::prost::Message;
-use proto::wire::{CopyRow, RowName};
+use proto::wire::{CopyRow, Removal, RowName};
 
 /// The batches of one collection that are on their way at once.
 pub(crate) const BATCHES_AT_ONCE: usize = 8;
@@ -15,6 +17,8 @@ const OBJECT_BYTES_MAX: u64 = 16 << 20;
 pub(crate) struct Batch {
     pub(crate) added: Vec<CopyRow>,
     pub(crate) removed: Vec<RowName>,
+    /// The known authors of `removed`.
+    pub(crate) removals: Vec<Removal>,
     command_bytes: u64,
     object_bytes: u64,
 }
@@ -26,16 +30,18 @@ fn command_bytes(row: &CopyRow) -> u64 {
 
 impl Batch {
     /// Splits changes into batches.
-    pub(crate) fn split(added: Vec<CopyRow>, removed: &[RowName]) -> Vec<Self> {
+    pub(crate) fn split(added: Vec<CopyRow>, removed: &[RowName], removals: Vec<Removal>) -> Vec<Self> {
         let (mut full, mut last) = (Vec::new(), Self::default());
         for row in added {
             full.extend((!last.has_room(Some(&row))).then(|| std::mem::take(&mut last)));
             last.add(row);
         }
         full.push(last);
-        full.extend(
-            removed.chunks(COPY_ROWS_MAX).map(|names| Self { removed: names.to_vec(), ..Self::default() }),
-        );
+        let mut by_name = BTreeMap::from_iter(removals.into_iter().map(|it| (it.name.clone(), it)));
+        for names in removed.chunks(COPY_ROWS_MAX) {
+            let removals = names.iter().filter_map(|name| by_name.remove(&Some(name.clone()))).collect();
+            full.push(Self { removed: names.to_vec(), removals, ..Self::default() });
+        }
         full
     }
 

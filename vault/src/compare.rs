@@ -30,7 +30,7 @@ pub(crate) fn before(prefix: &str) -> RowName {
     RowName { key: prefix.to_owned().into(), version: u64::MAX, point: 0 }
 }
 
-fn place(row: &CopyRow) -> RowName {
+pub(crate) fn place(row: &CopyRow) -> RowName {
     RowName { point: 0, ..row.name() }
 }
 
@@ -69,9 +69,7 @@ impl<E: Env> Comparison<E> {
                 (Some(theirs), Some(ours)) if ours.is_missing => {
                     batch.add(CopyRow { is_missing: true, ..theirs })
                 }
-                (Some(theirs), Some(ours))
-                    if (&theirs.object, &theirs.record, theirs.author)
-                        == (&ours.object, &ours.record, ours.author) => {}
+                (Some(theirs), Some(ours)) if CopyRow { point: ours.point, ..theirs.clone() } == ours => {}
                 (Some(theirs), _) => batch.add(theirs),
                 (None, Some(ours)) => batch.removed.push(place(&ours)),
                 (None, None) => break,

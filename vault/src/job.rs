@@ -74,10 +74,10 @@ impl<E: Env> Job<E> {
             }
             let (time_ms, after) =
                 (self.vault().now().as_millis(), self.bookmark.as_ref().map(|it| it.position));
-            let ReadChangesReply { is_gap, rows, removed, position, state, lineage } =
+            let ReadChangesReply { is_gap, rows, removed, position, state, lineage, removals, source_ms } =
                 self.read_changes(after).await?;
             let state = state.unwrap_or_default();
-            let batches = stream::iter(Batch::split(rows, &removed)).map(|batch| self.start(batch));
+            let batches = stream::iter(Batch::split(rows, &removed, removals)).map(|batch| self.start(batch));
             let missed: Vec<bool> = batches.buffer_unordered(BATCHES_AT_ONCE).boxed().try_collect().await?;
             self.bookmark = Some(Bookmark { position, compared_to: None });
             // The next page has the deletion of a version whose bytes were gone.
@@ -89,7 +89,10 @@ impl<E: Env> Job<E> {
                 return self.mark(None).await.map(|()| Outcome::Waiting);
             }
             if !is_gap {
-                match self.mark(Some(Completion { summary: state.summary, source: lineage, time_ms })).await {
+                match self
+                    .mark(Some(Completion { summary: state.summary, source: lineage, time_ms, source_ms }))
+                    .await
+                {
                     Err(error) if error.code() == Some(ErrorCode::PreconditionFailed) => {}
                     marked => return marked.map(|()| Outcome::Complete),
                 }
@@ -184,8 +187,13 @@ async fn apply<E: Env>(route: Arc<Route<E>>, batch: Batch, leaves_gaps: bool) ->
         }
     }
     if !added.is_empty() || !batch.removed.is_empty() {
-        let copy =
-            wire::CopyRows { command_id: vault.command_id(), collection, added, removed: batch.removed };
+        let copy = wire::CopyRows {
+            command_id: vault.command_id(),
+            collection,
+            added,
+            removed: batch.removed,
+            removals: batch.removals,
+        };
         vault.ask(copy).await.map_err(Error::Local)?;
     }
     failure.map_or(Ok(has_missed), Err)

@@ -3,8 +3,9 @@
 
 use client::Cluster;
 use env::Env;
-use proto::ErrorCode;
-use proto::wire::{Collection, ListPoints, TenantKey, TenantKeys};
+use keys::{KeyError, SealingKeyRing, TenantKeychain};
+use proto::wire::{Collection, KeyOrigin, ListPoints, TenantKey, TenantKeys};
+use proto::{ErrorCode, TenantName};
 
 use crate::Rows;
 
@@ -36,6 +37,37 @@ pub async fn of_tenant<E: Env>(vault: &Cluster<E>, tenant: &str) -> Result<Tenan
         }
     }
     Ok(all)
+}
+
+/// Opens the copy of a key, also with a retired sealing key, and wraps it with the cluster's current one.
+///
+/// # Errors
+///
+/// When the ring opens no wrap, or lacks the cluster's key.
+pub async fn rewrapped<E: Env>(
+    cluster: &Cluster<E>,
+    ring: &SealingKeyRing,
+    tenant: &TenantName,
+    key: &TenantKey,
+) -> Result<TenantKey, KeyError> {
+    let current_key = ring.current_key(cluster).await?;
+    current_key.reseal_tenant_key(cluster.env().rng(), &ring.with_retired(), tenant.as_str(), key)
+}
+
+/// Adds a [rewrapped] key to the cluster.
+///
+/// # Errors
+///
+/// When the cluster refuses, or does not answer.
+pub async fn import<E: Env>(
+    cluster: &Cluster<E>,
+    ring: &SealingKeyRing,
+    tenant: &TenantName,
+    key: TenantKey,
+) -> Result<(), client::Error> {
+    // An intruder may know the old key, so new objects get another one. A frozen tenant gets none, but its restore must go on.
+    drop(TenantKeychain::for_writing(cluster, ring.clone(), tenant.as_str()).await);
+    cluster.add_tenant_key(tenant, key, KeyOrigin::Import).await.map(drop)
 }
 
 fn is_absent(error: &client::Error) -> bool {

@@ -31,6 +31,7 @@ pub(crate) fn pieces(object: &Object, id: CommandId) -> Vec<Piece> {
                 range: start + from..start + part_bytes.min(from + piece_bytes),
                 part: None,
                 encryption,
+                dated: None,
             });
         }
         start += part_bytes;

@@ -217,11 +217,10 @@ impl<E: Env> Puller<E> {
             overflowing: source.overflowing.into_iter().collect(),
             ..Default::default()
         };
-        self.note(
-            state,
-            NotePull { time_ms: vault.time_ms, changed, unchanged_digest, ..Default::default() },
-        )
-        .await?;
+        let source_ms = if vault.records_decisions() { source.time_ms } else { 0 };
+        let note =
+            NotePull { time_ms: vault.time_ms, source_ms, changed, unchanged_digest, ..Default::default() };
+        self.note(state, note).await?;
 
         for (name, behind) in backlog.changed.iter().filter(|(name, _)| is_wanted(name)) {
             let effort = self.efforts.entry(name.clone()).or_default();
@@ -345,7 +344,7 @@ impl<E: Env> Puller<E> {
         };
         let transfer = Transfer::new(self.vault.clone(), name.clone(), Purpose::Vault, self.link.clone());
         let name = name.clone();
-        let route = Route { remote, from: name.clone(), transfer };
+        let route = Route { remote, from: name.clone(), transfer, is_new: false };
         let job = Job::new(
             route,
             lineage,

@@ -9,13 +9,14 @@ use env::Env;
 use futures_util::future::join_all;
 use futures_util::stream::{BoxStream, try_unfold};
 use futures_util::{StreamExt, TryFutureExt};
+use proto::Timestamp;
 use proto::limits::INLINE_BYTES_MAX;
 use proto::wire::{Arrival, Collection, CopyRow, GetObjectReply, LocateRows, RowName};
 
 use crate::{Error, Origin, Transfer};
 
 /// Reads a range of a row. Each block is verified.
-fn read<E: Env>(
+pub(crate) fn read<E: Env>(
     cluster: Cluster<E>,
     of: Collection,
     name: RowName,
@@ -36,6 +37,8 @@ pub(crate) struct Route<E: Env> {
     pub(crate) remote: Cluster<E>,
     pub(crate) from: Collection,
     pub(crate) transfer: Arc<Transfer<E>>,
+    /// The rows are new puts. Otherwise their shards tell a salvage when the versions became current at their source.
+    pub(crate) is_new: bool,
 }
 
 impl<E: Env> Route<E> {
@@ -84,10 +87,10 @@ impl<E: Env> Route<E> {
                 range,
             )
         });
-        let mut arrival =
-            self.transfer.bring(row.object().clone(), Some(row.object().crc32c), origin).await?;
-        // A transfer knows only the object, but the author is a part of the row's digest.
-        arrival.row.get_or_insert_default().author = row.author;
-        Ok(arrival)
+        let dated = if self.is_new { None } else { Some(Timestamp::from_millis(row.current_since_ms())) };
+        let object = row.object().clone();
+        let arrival = self.transfer.bring_dated(object, Some(row.object().crc32c), origin, dated).await?;
+        // A transfer knows only the object, but the author and the time of the decision are parts of the row's digest.
+        Ok(Arrival { row: Some(CopyRow { point: 0, ..row.clone() }), ..arrival })
     }
 }

@@ -63,9 +63,33 @@ impl VaultState {
         }
     }
 
+    /// Like [`read`](Self::read), but some tenants have the points of their own times.
+    ///
+    /// # Errors
+    ///
+    /// When the cluster refuses, or does not answer.
+    pub async fn read_by_tenant<E: Env>(
+        cluster: &Cluster<E>,
+        as_of_ms: u64,
+        tenants: &[wire::TenantTime],
+    ) -> Result<Self, client::Error> {
+        let mut state = Self::read(cluster, as_of_ms).await?;
+        for own in tenants.iter().filter(|own| own.points_ms(as_of_ms) != as_of_ms) {
+            let earlier = Self::read(cluster, own.as_of_ms).await?;
+            state.points.retain(|name, _| name.tenant != own.tenant);
+            state.points.extend(earlier.points.into_iter().filter(|(name, _)| name.tenant == own.tenant));
+        }
+        Ok(state)
+    }
+
     /// Whether the vault knows gaps, freezes, final take-overs and the keys of drills.
     pub fn has_guards(&self) -> bool {
         self.level >= Level::VAULT_GUARDS.number()
+    }
+
+    /// Whether the vault keeps the source's times, and the authors of removals.
+    pub fn records_decisions(&self) -> bool {
+        self.level >= Level::EXACT_RECOVERIES.number()
     }
 
     /// The source that the vault follows, or has followed last.
@@ -175,7 +199,7 @@ pub struct Rows<E: Env> {
 impl<E: Env> Rows<E> {
     /// The rows of a point, or with the point 0 the cluster's own rows. This sends no request.
     pub fn new(cluster: &Cluster<E>, of: &Collection, point: u64, after: Option<RowName>) -> Self {
-        Self::of(cluster, ListRows { collection: Some(of.clone()), point, after, lost_locks: false })
+        Self::of(cluster, ListRows { collection: Some(of.clone()), point, after, ..Default::default() })
     }
 
     pub(crate) fn of(cluster: &Cluster<E>, list: ListRows) -> Self {
@@ -221,4 +245,25 @@ impl<E: Env> Rows<E> {
     pub(crate) fn take(&mut self) -> Option<CopyRow> {
         self.page.pop_front()
     }
+}
+
+/// The authors whose changes a tenant's point may have.
+///
+/// # Errors
+///
+/// When the vault refuses, or does not answer.
+pub async fn authors<E: Env>(
+    vault: &Cluster<E>,
+    tenant: &str,
+    point: u64,
+) -> Result<Vec<wire::Author>, client::Error> {
+    let mut rows = Rows::new(vault, &Collection::new(tenant, ""), point, None);
+    let mut authors = Vec::new();
+    while let Some(row) = rows.next().await? {
+        if wire::Author::has_record_key(&row.object().key) {
+            // The vault has checked the record at its arrival.
+            authors.extend(wire::Author::decode(row.record));
+        }
+    }
+    Ok(authors)
 }

@@ -63,6 +63,17 @@ impl<E: Env> Transfer<E> {
         expected: Option<u32>,
         origin: Origin,
     ) -> Result<Arrival, Error> {
+        self.bring_dated(object, expected, origin, None).await
+    }
+
+    /// Like [`bring`](Self::bring). A salvage takes the shards for those of a put at the time `dated`.
+    pub(crate) async fn bring_dated(
+        self: &Arc<Self>,
+        object: Object,
+        expected: Option<u32>,
+        origin: Origin,
+        dated: Option<Timestamp>,
+    ) -> Result<Arrival, Error> {
         if object.size > OBJECT_BYTES_MAX {
             return Err(Error::Unreadable(format!("it has more than {OBJECT_BYTES_MAX} bytes")));
         }
@@ -72,6 +83,7 @@ impl<E: Env> Transfer<E> {
         );
         let random = id.first_chunk().map_or(0, |bytes| u128::from_be_bytes(*bytes));
         let mut pieces = pieces(&object, CommandId::new(Timestamp::from_millis(object.modified_ms), random));
+        pieces.iter_mut().for_each(|piece| piece.dated = dated);
         let (mut arrival, mut crc32c) = (Arrival::default(), 0);
         if pieces.len() > 1 {
             (crc32c, arrival.staged) = (self.stage(key, &id, pieces, origin).await?, id);

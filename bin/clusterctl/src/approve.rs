@@ -55,7 +55,10 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     }
     note(&format!("{} has signed, and you sign: {change}", signed.signers().join(" and ")));
     let plan = match &change {
-        Change::TakeOver(take_over) => crate::vault::review_take_over(session, *take_over).await,
+        Change::TakeOver(take_over) => crate::vault::review_take_over(session, *take_over, &[]).await,
+        Change::TakeOverByTenant(order) => {
+            crate::vault::review_take_over(session, order.take_over.unwrap_or_default(), &order.tenants).await
+        }
         Change::Restore(restore) => crate::tenant::restore::review(session, restore).await,
         _ => Ok(String::new()),
     };

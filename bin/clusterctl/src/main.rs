@@ -41,6 +41,7 @@ mod protect;
 mod prove;
 mod rebalance;
 mod recode;
+mod recover;
 mod s3;
 mod scrub;
 mod shared;

@@ -5,6 +5,7 @@ use clap::Subcommand;
 use proto::{ErrorCode, Failure, Level, wire};
 use serde::Serialize;
 
+use crate::shared::output::note;
 use crate::shared::output::table;
 use crate::shared::question::ask;
 use crate::shared::session::Session;
@@ -56,6 +57,14 @@ async fn finalize(session: &Session, yes: bool) -> anyhow::Result<()> {
             let text =
                 format!("the cluster cannot go to level {} yet: {}", before.newest_level, unready.join("; "));
             bail!(Failure::new(ErrorCode::UpgradeNeeded, text));
+        }
+        let status = cluster.admin().status().await?;
+        for copy in status.sites.iter().flat_map(|sites| &sites.copies).filter(|copy| !copy.vault.is_empty())
+        {
+            note(&format!(
+                "warning: vault {} stops copying unless it has level {} already: upgrade and finalize it first",
+                copy.vault, before.newest_level
+            ));
         }
         let question = format!(
             "raise the cluster from level {} to {}? the cluster will refuse daemons of older versions permanently",

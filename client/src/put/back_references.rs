@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use codec::{Geometry, StripeDigests};
 use proto::hint::{matrix, with_digests};
-use proto::{BucketName, CommandId, ExtentId, ObjectHint, ObjectKey, TenantName};
+use proto::{BucketName, CommandId, ExtentId, ObjectHint, ObjectKey, TenantName, Timestamp};
 
 /// The facts about an object that are known before its first stripe is sent.
 #[derive(Clone, Debug)]
@@ -23,6 +23,8 @@ pub(super) struct ObjectFacts<'a> {
     pub(super) part: Option<(CommandId, u32)>,
     /// See [`ObjectHint::encryption`].
     pub(super) encryption: Bytes,
+    /// See [`Piece::dated`](crate::copying::Piece::dated).
+    pub(super) dated: Option<Timestamp>,
 }
 
 /// The back-references of one extent. Apart from the digests, all stripes have equal back-references, except for the last stripe of
@@ -46,13 +48,14 @@ impl BackReferences {
             object_bytes,
             part,
             ref encryption,
+            dated,
         } = *facts;
         let hint = ObjectHint {
             tenant: tenant.clone(),
             tenant_created_ms,
             bucket: bucket.clone(),
             key: key.clone(),
-            put,
+            put: dated.map_or(put, |time| ExtentId::new(time, put.0)),
             extent: begun,
             extent_offset: before,
             stripe_bytes: narrow(geometry.stripe_bytes()),
@@ -107,6 +110,7 @@ mod tests {
             object_bytes: Some(600_000),
             part: None,
             encryption: Bytes::from_static(b"key"),
+            dated: None,
         };
         let mut back_references = BackReferences::new(&facts, ExtentId(9), 1, 262_144);
         let digests = [1, 2].map(|byte| {

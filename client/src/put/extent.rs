@@ -311,6 +311,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         let call = wire::WriteShard {
             grant: self.token.clone(),
             is_salvage: false,
+            is_offer: false,
             shard: Some(name.into()),
             disk: place.disk.0,
             epoch: self.group.epoch.0,

@@ -67,6 +67,7 @@ pub(crate) struct Put<'a, E: Env> {
     part: Option<(CommandId, u32)>,
     /// See [`Self::encrypted`].
     encryption: Bytes,
+    dated: Option<proto::Timestamp>,
     purpose: Purpose,
     idle: Idle,
 }
@@ -131,6 +132,7 @@ impl<'a, E: Env> Put<'a, E> {
             options,
             part: None,
             encryption: Bytes::new(),
+            dated: None,
             purpose: Purpose::Bucket,
             idle,
         }
@@ -145,6 +147,11 @@ impl<'a, E: Env> Put<'a, E> {
     /// [`Encryption`](wire::Encryption).
     pub(crate) fn encrypted(self, encryption: Bytes) -> Self {
         Self { encryption, ..self }
+    }
+
+    /// See [`Piece::dated`](crate::copying::Piece::dated).
+    pub(crate) fn dated(self, dated: Option<proto::Timestamp>) -> Self {
+        Self { dated, ..self }
     }
 
     /// Runs the put. `facts` is awaited after the end of the source and before the commit. Without `parts`, the put has a single

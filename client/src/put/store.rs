@@ -211,6 +211,7 @@ impl<E: Env> Put<'_, E> {
             object_bytes,
             part: self.part,
             encryption: self.encryption.clone(),
+            dated: self.dated,
         }
     }
 }

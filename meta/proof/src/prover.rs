@@ -131,6 +131,14 @@ impl<E: Env> Prover<E> {
         let (ids, mut findings): (Vec<_>, Vec<_>) =
             findings.into_iter().map(|((_, group, id), finding)| ((group.0, id.to_wire()), finding)).unzip();
         let named = owners::name(self, ids, &mut findings, progress).await;
+        // A restored backup may name old extents that a recoding has released since. No get needs them.
+        let is_replaced = |finding: &&crate::Finding| {
+            !finding.objects.is_empty()
+                && finding.objects.iter().all(|owner| owner.kind == crate::OwnerKind::Recoded)
+        };
+        let replaced = findings.iter().filter(|finding| !finding.readable).filter(is_replaced).count() as u64;
+        counts.extents_unreadable -= replaced;
+        counts.extents_degraded += replaced;
         let report = Report {
             cluster: cluster.to_string(),
             began_ms: passed.began_ms,

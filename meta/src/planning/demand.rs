@@ -48,6 +48,7 @@ impl Ration {
             | Action::DeleteBucket(wire::DeleteBucket { tenant, .. })
             | Action::SetLock(wire::SetLock { tenant, .. })
             | Action::ImportVersions(wire::ImportVersions { tenant, .. }) => tenant,
+            Action::ReturnVersions(order) => &order.collection.as_ref()?.tenant,
             Action::CopyRows(_) | Action::StagePiece(_) => "",
             Action::PortalAct(wire::PortalAct { request: Some(request), .. }) => {
                 if request.call.as_ref().is_none_or(is_way_out) {

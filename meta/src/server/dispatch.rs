@@ -143,6 +143,8 @@ impl<E: DaemonEnv> ServerState<E> {
             | Call::GetVault(_)
             | Call::ListPoints(_)
             | Call::FindMissing(_)
+            | Call::PlanReturn(_)
+            | Call::GetDecision(_)
             | Call::GetStaged(_) => self.read_sites(&call).await,
 
             Call::Bootstrap(bootstrap) => self.bootstrap(bootstrap).await.map(Reply::Bootstrap),

@@ -28,6 +28,8 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::GetVault(get) => sites::get_vault(state, kv, get, wall).map(Reply::GetVault),
             Call::ListPoints(list) => sites::list_points(state, kv, list).map(Reply::ListPoints),
             Call::FindMissing(find) => sites::find_missing(state, kv, find).map(Reply::FindMissing),
+            Call::PlanReturn(plan) => sites::plan_return(state, kv, plan).map(Reply::PlanReturn),
+            Call::GetDecision(get) => sites::get_decision(state, kv, get).map(Reply::GetDecision),
             Call::GetStaged(get) => sites::get_staged(kv, get).map(Reply::GetStaged),
             _ => Err(InvalidInput::new("this call is not about vaults").into()),
         };

@@ -4,11 +4,12 @@
 //! [`obtain`] and [`fetch`]. [`scheduler`] decides which work comes first.
 //! [`reconcile`] compares disks with the committed extents. [`damage`] keeps lost shards until [`report`] has reported them.
 //! [`quarantine`] keeps the shards whose repair fails again and again. [`resume`] keeps the progress of rebuilds that broke off.
-//! [`vacate`] drops the shards of slots that have moved away.
+//! [`vacate`] drops the shards of slots that have moved away. [`offer`] takes the shards that only a vault still has.
 
 pub(crate) mod damage;
 pub(crate) mod fetch;
 mod obtain;
+pub(crate) mod offer;
 pub(crate) mod quarantine;
 pub(crate) mod rebuild;
 pub(crate) mod reconcile;

@@ -25,6 +25,8 @@ use super::passage::{Access, attach};
 use crate::disks::StoreOf;
 use crate::membership::map::WriteVerdict;
 use crate::node::Node;
+use crate::repair::fetch::Fetched;
+use crate::repair::offer::{self, Offer};
 use crate::run::{self, ExpectedShard};
 use crate::{recode, scrub};
 use store::{Code, Durable, HEADER_BYTES, NewShard, ShardRead, ShardStat};
@@ -55,6 +57,7 @@ impl<E: DaemonEnv> Handler<E> for ShardService<E> {
     async fn handle(&self, mut incoming: Incoming<E>) -> Result<Answer, Failure> {
         let call = std::mem::replace(&mut incoming.call, Call::NodeInfo(wire::NodeInfo {}));
         match call {
+            Call::WriteShard(call) if call.is_offer => Box::pin(self.take_offer(call, incoming)).await,
             Call::WriteShard(call) => self.write(call, incoming).await,
             Call::ReadShard(call) if call.following > 0 => self.read_run(call, &incoming.peer).await,
             Call::ReadShard(call) => self.read(call, &incoming.peer, incoming.payload.origin()).await,
@@ -145,6 +148,42 @@ impl<E: DaemonEnv> ShardService<E> {
         };
         let written = self.0.finish("write-shard", work).await??;
         Ok(Answer::new(Reply::WriteShard(acknowledge(&written))))
+    }
+
+    /// Receives a shard from a vault, which [`offer`] judges.
+    async fn take_offer(&self, call: wire::WriteShard, mut incoming: Incoming<E>) -> Result<Answer, Failure> {
+        let node = &*self.0;
+        let name = shard_name(call.shard)?;
+        let disk = DiskId(call.disk);
+        let extent_length = offer::admit(node, &incoming.peer, incoming.peer_serial.issued(), &name).await?;
+        let (shard_bytes_max, _) = self.fence(&name, disk, Epoch(call.epoch)).await?;
+        let announced = incoming.payload.remaining();
+        if announced > shard_bytes_max as u64 || call.hint.len() > HINT_BYTES_MAX {
+            return Err(invalid("the shard or its hint is too long".to_owned()));
+        }
+        let store = &self.store(disk)?;
+        if node.repair.vacating.slot(store.superblock().uuid, name.group) == Some(name.slot) {
+            return Err(busy_dropping(name.group));
+        }
+
+        let party = Party::of(&incoming.peer, None);
+        let _memory = node.traffic.writes.reserve(&party, incoming.payload.origin(), disk, announced).await?;
+        let arrival = async {
+            let mut bytes = Vec::new();
+            while let Some(piece) = incoming.payload.next().await? {
+                bytes.extend_from_slice(&piece);
+            }
+            Ok::<_, Failure>(Bytes::from(bytes))
+        };
+        let arrived = node.env.clock().timeout(PAYLOAD_WITHIN, arrival).await;
+        let bytes = arrived
+            .map_err(|Elapsed| Failure::new(ErrorCode::DeadlineExceeded, "the shard did not arrive"))??;
+        codec::verify_blocks(&bytes, 0, &call.block_crc32c)
+            .map_err(|error| Failure::new(ErrorCode::ChecksumMismatch, error.to_string()))?;
+
+        let shard = Fetched { bytes, tenant_tag: TenantTag(call.tenant_tag), hint: call.hint };
+        Offer { node, store, disk, name, extent_length, shard }.take().await?;
+        Ok(Answer::new(Reply::WriteShard(wire::WriteShardReply {})))
     }
 
     /// A restored state may name extents whose shards a recoding has released. An operator may then write them again.

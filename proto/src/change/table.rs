@@ -206,6 +206,10 @@ changes! {
         tenant: None, level: vault_level(take_over.is_final || take_over.freezes), is_proof: true, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true, text: take_over,
     }
+    TakeOverByTenant(take_over) {
+        tenant: None, level: Level::EXACT_RECOVERIES, is_proof: true, needs_two: safeguards.needs_two_persons,
+        command: None, is_shown: take_over.tenants.iter().flat_map(|it| &it.authors).all(wire::Actor::is_plain), text: take_over,
+    }
     AcceptChanges(accept) {
         tenant: None, level: accept.level(), is_proof: accept.drops_history, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true, text: accept,

@@ -262,7 +262,7 @@ commands! {
 
         CopyRows(copy) {
             call: "copy-rows" -> CopyRowsReply, nobody, [Importer],
-            handler: SiteLayer::copy_rows -> Done | Failure, id: Some(&copy.command_id), level: level_of_rows(&copy.added),
+            handler: SiteLayer::copy_rows -> Done | Failure, id: Some(&copy.command_id), level: copy.level(),
             audit: None, approval: Approval::None,
         }
         StagePiece(stage) {
@@ -272,13 +272,13 @@ commands! {
         }
         MarkCopy(mark) {
             call: "mark-copy" -> MarkCopyReply, nobody, [Importer],
-            handler: SiteLayer::mark_copy -> Done | Failure, id: Some(&mark.command_id), level: Level::VAULT,
+            handler: SiteLayer::mark_copy -> Done | Failure, id: Some(&mark.command_id), level: mark.level(),
             audit: None, approval: Approval::None,
         }
         NotePull(note) {
             call: "note-pull" -> NotePullReply, nobody, [Importer],
             handler: SiteLayer::record_pull -> Done, id: Some(&note.command_id),
-            level: vault_level(note.state.iter().any(|state| !state.frozen.is_empty())),
+            level: note.level(),
             audit: None, approval: Approval::None,
         }
         NoteVault(_) {
@@ -295,6 +295,11 @@ commands! {
             call: "import-versions" -> ImportVersionsReply, tenant, [Operator],
             handler: SiteLayer::import_versions -> Done | Failure, id: Some(&import.command_id), level: level_of_rows(&import.added),
             audit: None, approval: Approval::None,
+        }
+        ReturnVersions(order) {
+            call: "return-versions" -> ReturnVersionsReply, nobody, [Operator],
+            handler: SiteLayer::return_versions -> Done | Failure, id: Some(&order.command_id), level: Level::EXACT_RECOVERIES,
+            audit: order.is_complete.then(|| record("return-versions", order.to_string())), approval: Approval::None,
         }
 
         RegisterNode(_) {

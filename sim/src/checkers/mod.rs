@@ -167,6 +167,12 @@ pub const TABLE: &[Checker] = &[
         "run/undo/oracle.rs",
     ),
     checker(
+        vault::RECOVERED,
+        "if `recover` ends with 0 after several disasters, each version of the backup and of the vault is there with its id, and no other",
+        "status 0 means that the data is back",
+        "run/disasters/oracle.rs",
+    ),
+    checker(
         vault::EXACT,
         "each recovery point of an honest source has the rows and bytes of one state of that source, and a restore brings its objects back",
         "a mixture of two states may be useless",

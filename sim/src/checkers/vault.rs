@@ -6,3 +6,4 @@ pub(crate) const HONEST: &str = "honest";
 pub(crate) const LIVE: &str = "live";
 pub(crate) const HARMLESS: &str = "harmless";
 pub(crate) const REVERSIBLE: &str = "reversible";
+pub(crate) const RECOVERED: &str = "recovered";

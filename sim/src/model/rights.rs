@@ -144,7 +144,7 @@ pub(crate) fn id_of(action: &Action) -> Option<&bytes::Bytes> {
         SetObjectAccess CreateBucket SetBucket SetBucketLock DeleteBucket CreateTenant SetTenant DeleteTenant AddAccessKey SetAccessKey
         DeleteAccessKey Undelete Freeze Thaw SetLossRules BeginRestore CreateProfile BeginTask SetTask Undrain ForgetNode
         SetProfile DeleteProfile SetBucketProfile StartMaintenance EndMaintenance SetNodeLimits
-        CopyRows StagePiece MarkCopy NotePull ImportVersions SetSealingKey Rewrap RequireEncryption PortalAct ManagePortal)
+        CopyRows StagePiece MarkCopy NotePull ImportVersions ReturnVersions SetSealingKey Rewrap RequireEncryption PortalAct ManagePortal)
 }
 
 /// The level that the cluster must have reached.
@@ -166,8 +166,15 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         A::Purge(purge) if !purge.tenants.is_empty() => 5,
         A::SetBucket(set) if set.routine.is_some() => 5,
         A::SetLossRules(set) if !set.clears.is_empty() => 5,
+        A::ReturnVersions(_) => 5,
+        A::CopyRows(copy) if !copy.removals.is_empty() => 5,
+        A::MarkCopy(mark) if mark.completion.iter().any(|it| it.source_ms != 0) => 5,
+        A::NotePull(note) if note.source_ms != 0 => 5,
         A::CopyRows(wire::CopyRows { added, .. }) | A::ImportVersions(wire::ImportVersions { added, .. })
-            if added.iter().flat_map(|arrival| &arrival.row).any(|row| row.author != 0) =>
+            if added
+                .iter()
+                .flat_map(|arrival| &arrival.row)
+                .any(|row| row.author != 0 || row.decided_ms != 0) =>
         {
             5
         }
@@ -247,6 +254,7 @@ pub(super) fn level_of_change(change: &Change) -> u32 {
     match change {
         Change::Restore(restore) => level_of_restore(restore),
         Change::AcceptChanges(accept) if !accept.pruned_after_ms.is_empty() => 5,
+        Change::TakeOverByTenant(_) => 5,
         Change::OnFullDisks(_) | Change::PurgeDeleted(_) => 3,
         Change::RevokeHolder(_) | Change::SetTimeBackMs(_) => 3,
         Change::Follow(_) | Change::TakeOver(_) | Change::AcceptChanges(_) | Change::ForgetVault(_) => 3,

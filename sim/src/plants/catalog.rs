@@ -31,6 +31,7 @@ const GUESTS: &str = "small,storm-only,metas=1,pause-ms=10000,storm-s=90";
 /// Operators restore a tenant again and again.
 const RESTORES: &str = "small,ransomware,order=restore,grace-s=604800";
 /// An intruder has several keys, and a clerk edits on top of his changes.
+const DISASTERS: &str = "small,undo-drill,disasters";
 const UNDO_DRILL: &str = "small,undo-drill,tangled,storm-s=1";
 /// All clocks jump while deleted versions are in their grace period.
 const WRONG_CLOCKS: &str = "small,ransomware,all-clocks-jump=1000,transfer-leader=1000,grace-s=100000,order=thaw,intruder-ms=2000,storm-s=45";
@@ -456,6 +457,18 @@ pub const ALL: &[Plant] = &[
         "a plan does not name the files that others have edited on top of an intruder",
         Mechanism::Reply(attack::edited_files_unnamed),
         UNDO_DRILL,
+    ),
+    plant(
+        "older-versions-unchecked",
+        "the check that ends a recovery reads only the current version of each key",
+        Mechanism::Reply(vault::older_versions_unchecked),
+        DISASTERS,
+    ),
+    plant(
+        "salvage-ignores-decisions",
+        "a salvage does not learn what the vault has brought back, and undoes its deletions",
+        Mechanism::Reply(vault::salvage_ignores_decisions),
+        DISASTERS,
     ),
     plant(
         "jumps-end-protection",

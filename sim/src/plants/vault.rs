@@ -6,6 +6,7 @@ use env::kv::Change;
 use meta::state::db::tables;
 use proto::wire;
 use proto::wire::request::Call;
+use proto::wire::response::Result as Reply;
 
 use super::BugState;
 use super::attack::store_wrongly;
@@ -52,4 +53,20 @@ pub(super) fn report_hits_object(cluster: &Arc<Cluster>) {
 
 pub(super) fn version_base_forgotten(cluster: &Arc<Cluster>) {
     store_wrongly(cluster, tables::TOTALS, |totals: &mut wire::Totals| totals.version_base = 0);
+}
+
+pub(super) fn older_versions_unchecked(_: &mut BugState, _: &Call, reply: &mut Reply) -> bool {
+    let Reply::ListVersions(page) = reply else { return false };
+    let count = page.versions.len();
+    page.versions.retain(|version| version.is_latest);
+    page.versions.len() < count
+}
+
+pub(super) fn salvage_ignores_decisions(_: &mut BugState, call: &Call, reply: &mut Reply) -> bool {
+    match (call, reply) {
+        (Call::GetDecision(get), Reply::GetDecision(decision)) if !get.key.is_empty() => {
+            std::mem::take(decision) != wire::GetDecisionReply::default()
+        }
+        _ => false,
+    }
 }

@@ -12,10 +12,11 @@
 //! 8. The metadata is lost, and operators restore a backup, salvage the later objects, and get the vault's copies. Or the vault takes
 //!    over, and fails back.
 //!
-//! A run with a lying metadata server has other phases: see `byzantine`. So has the drill in `undo`.
+//! A run with a lying metadata server has other phases: see `byzantine`. So have the drills in `undo` and `disasters`.
 
 mod attack;
 mod byzantine;
+mod disasters;
 mod incident;
 pub mod neighbours;
 mod options;
@@ -84,7 +85,9 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
     } else {
         tap::install(&cluster);
         plants::install(&cluster, options.plant.as_deref());
-        if cluster.plan.has(FaultClass::UndoDrill) {
+        if cluster.plan.focus.has_disasters {
+            world.run(RUN_LIMIT, disasters::run(&cluster))
+        } else if cluster.plan.has(FaultClass::UndoDrill) {
             world.run(RUN_LIMIT, undo::run(&cluster, options))
         } else {
             world.run(RUN_LIMIT, phases(&cluster, options))

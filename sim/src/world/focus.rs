@@ -36,6 +36,8 @@ pub struct Focus {
     pub(crate) loss_limit: Option<u64>,
     /// The intruder of a drill has several keys, and the clerk edits on top of his changes.
     pub(crate) is_tangled: bool,
+    /// The drill has several disasters, and its operator knows only `clusterctl recover`.
+    pub(crate) has_disasters: bool,
 }
 
 /// A lie of a compromised metadata server.

@@ -4,6 +4,7 @@
 
 mod calls;
 mod catch_up;
+mod disasters;
 mod fairness;
 mod import;
 mod keys;

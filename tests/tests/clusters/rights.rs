@@ -176,6 +176,7 @@ async fn grants(cluster: &TestCluster) {
                     block_crc32c: vec![crc.finish()],
                     grant,
                     is_salvage: false,
+                    is_offer: false,
                     hint: Bytes::new(),
                 };
                 (write.into_call(), payload)

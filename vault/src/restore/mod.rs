@@ -13,10 +13,10 @@ use client::Cluster;
 use env::Env;
 use futures_util::stream::try_unfold;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
-use proto::ErrorCode;
 use proto::limits::{KEY_BYTES_MAX, OPEN_POINT};
 use proto::wire::precondition::Condition;
 use proto::wire::{self, BucketLock, Collection, CopyRow, Object, Quantity, RowName};
+use proto::{ErrorCode, Level};
 
 use self::put_back::{Writer, lost_lock, needs_other_mode};
 use crate::batch::{BATCHES_AT_ONCE, Batch};
@@ -29,7 +29,7 @@ use crate::{Error, Link, Purpose, Rows, Transfer};
 /// A batch ends after this many rows, even if it is empty, so that the progress shows.
 const EXAMINED_MAX: usize = 10_000;
 /// Further failures are only counted.
-const FAILURES_MAX: usize = 1000;
+pub(crate) const FAILURES_MAX: usize = 1000;
 
 /// The restore of one bucket.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ pub struct Restore<E: Env> {
     pub target: Cluster<E>,
     /// The bucket that gets the objects.
     pub into: Collection,
-    /// Skips the keys that were written later than the point's version of them.
+    /// Skips the keys whose version became current later than the point's did.
     pub keeps_newer: bool,
     /// Also restores the keys whose size, checksums and attributes are those of the point.
     pub replaces_equal: bool,
@@ -79,6 +79,8 @@ pub struct RestoreCounts {
     pub locked: u64,
     /// The latest end of their retentions.
     pub retained_until_ms: u64,
+    /// The latest end of those in COMPLIANCE mode.
+    pub compliance_until_ms: u64,
     /// The present objects in whose place a restored one comes.
     pub replaced: u64,
     /// The keys that have the point's content already.
@@ -112,6 +114,7 @@ impl RestoreCounts {
         self.relocked += more.relocked;
         self.unreadable += more.unreadable;
         self.retained_until_ms = self.retained_until_ms.max(more.retained_until_ms);
+        self.compliance_until_ms = self.compliance_until_ms.max(more.compliance_until_ms);
         (self.locked, self.equal) = (self.locked + more.locked, self.equal + more.equal);
         (self.newer, self.failed, self.after) =
             (self.newer + more.newer, self.failed + more.failed, more.after);
@@ -188,13 +191,20 @@ impl<E: Env> Restore<E> {
 
     async fn attempt(&self, counts: &mut RestoreCounts) -> Result<(), Error> {
         let walk = self.walk(counts.after.clone()).await?;
+        let level = self.target.level().await.map_err(Error::Local)?;
         let transfer =
             Transfer::new(self.target.clone(), self.into.clone(), Purpose::Restore, self.link.clone());
         let writer = Arc::new(Writer {
-            route: Route { remote: self.vault.clone(), from: self.from.clone(), transfer },
+            route: Route {
+                remote: self.vault.clone(),
+                from: self.from.clone(),
+                transfer,
+                is_new: !self.keeps_newer,
+            },
             lock: walk.lock,
             renames: self.point.is_none(),
             unreadable: self.unreadable,
+            repeats_decisions: self.keeps_newer && level >= Level::EXACT_RECOVERIES,
         });
         let batches = try_unfold(walk, |mut walk| async { Ok(walk.next().await?.map(|next| (next, walk))) });
         let start =
@@ -222,6 +232,7 @@ impl<E: Env> Restore<E> {
             point,
             after: Some(after.clone()),
             lost_locks,
+            with_history: false,
         };
         let present =
             Rows::new(&self.target, &self.into, 0, Some(RowName { key: after.key.clone(), ..before("") }));
@@ -248,7 +259,7 @@ impl<E: Env> Walk<'_, E> {
                 continue;
             }
             let present = self.latest(&row).await.map_err(Error::Local)?;
-            if let Some(task) = self.decide(row.object(), present, &mut step.counts) {
+            if let Some(task) = self.decide(&row, present, &mut step.counts) {
                 step.tasks.push(task);
                 step.batch.add(row);
             }
@@ -256,13 +267,16 @@ impl<E: Env> Walk<'_, E> {
         Ok(step.counts.after.is_some().then_some(step))
     }
 
-    fn decide(&self, wanted: &Object, present: Option<Object>, counts: &mut RestoreCounts) -> Option<Task> {
+    fn decide(&self, row: &CopyRow, present: Option<CopyRow>, counts: &mut RestoreCounts) -> Option<Task> {
+        // The dates of the contents would not do: a restore makes an old content current.
+        let is_newer = present.as_ref().is_some_and(|it| it.current_since_ms() > row.current_since_ms());
+        let (wanted, present) = (row.object(), present.and_then(|it| it.object));
         let Restore { keeps_newer, replaces_equal, .. } = *self.restore;
         let now = self.restore.target.now();
         let equal = present.clone().filter(|present| {
             !replaces_equal && content(present) == content(wanted) && !needs_other_mode(wanted, present, now)
         });
-        if equal.is_none() && keeps_newer && present.iter().any(|it| it.written_ms() > wanted.written_ms()) {
+        if equal.is_none() && keeps_newer && is_newer {
             counts.newer += 1;
             return None;
         }
@@ -277,6 +291,10 @@ impl<E: Env> Walk<'_, E> {
             counts.locked += u64::from(lock.is_held() || lock.retention_at(now).is_some());
             counts.retained_until_ms =
                 counts.retained_until_ms.max(lock.retention.unwrap_or_default().until_ms);
+            if let Some(strict) = lock.retention_at(now).filter(|it| it.mode() == wire::LockMode::Compliance)
+            {
+                counts.compliance_until_ms = counts.compliance_until_ms.max(strict.until_ms);
+            }
             counts.replaced += u64::from(replaced.is_some());
             counts.replaced_bytes += replaced.as_ref().map_or(0, |it| it.size);
         }
@@ -286,7 +304,7 @@ impl<E: Env> Walk<'_, E> {
     }
 
     /// The latest version or marker under the key to which a row is restored.
-    async fn latest(&mut self, row: &CopyRow) -> Result<Option<Object>, client::Error> {
+    async fn latest(&mut self, row: &CopyRow) -> Result<Option<CopyRow>, client::Error> {
         if self.restore.point.is_none() {
             let Collection { tenant, bucket } = self.restore.into.clone();
             let get = wire::GetObject {
@@ -298,12 +316,12 @@ impl<E: Env> Walk<'_, E> {
             };
             return match self.restore.target.ask(get).await {
                 Err(client::Error::Refused(_)) => Ok(None),
-                found => Ok(found?.object),
+                found => Ok(found?.object.map(CopyRow::from)),
             };
         }
         while let Some(present) = self.present.peek().await? {
             if present.object().key >= row.object().key {
-                return Ok(Some(present.object()).filter(|present| present.key == row.object().key).cloned());
+                return Ok(Some(present).filter(|present| present.object().key == row.object().key).cloned());
             }
             self.present.take();
         }
@@ -311,11 +329,11 @@ impl<E: Env> Walk<'_, E> {
     }
 }
 
-fn lock_of(object: &Object) -> wire::Lock {
+pub(crate) fn lock_of(object: &Object) -> wire::Lock {
     object.s3.as_ref().and_then(|facts| facts.lock).unwrap_or_default()
 }
 
-fn tenant_key(object: &Object) -> Option<u64> {
+pub(crate) fn tenant_key(object: &Object) -> Option<u64> {
     object.s3.as_ref()?.encryption.as_ref()?.tenant_key()
 }
 

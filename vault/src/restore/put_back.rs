@@ -21,6 +21,8 @@ pub(super) struct Writer<E: Env> {
     /// Each row gets a key of its own.
     pub(super) renames: bool,
     pub(super) unreadable: Unreadable,
+    /// The new versions count as current since the times of the point, so that a later put can still be salvaged on top.
+    pub(super) repeats_decisions: bool,
 }
 
 impl<E: Env> Writer<E> {
@@ -117,6 +119,7 @@ impl<E: Env> Writer<E> {
                     let sent = arrival.row.get_or_insert_default();
                     // The restored version is a new one, by the operator. The target may not know authors yet.
                     sent.author = 0;
+                    sent.decided_ms = if self.repeats_decisions { row.current_since_ms() } else { 0 };
                     let object = sent.object.get_or_insert_default();
                     object.key = if self.renames { own_key(&name) } else { name.key };
                     if let Some(facts) = &mut object.s3 {

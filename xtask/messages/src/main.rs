@@ -15,7 +15,7 @@ const KEPT: &str = "proto/src/generated.rs";
 
 /// prost derives `Eq` and `Hash` only for messages without a map or a list of messages. These were released with both traits before
 /// they got such a field, or are a part of such a message.
-const COMPARABLE: [&str; 11] = [
+const COMPARABLE: [&str; 13] = [
     "AcceptChanges",
     "BeginRestore",
     "BeginRestoreReply",
@@ -27,6 +27,8 @@ const COMPARABLE: [&str; 11] = [
     "SetLossRules",
     "SetTaskReply",
     "Task",
+    "TenantTime",
+    "VaultRow",
 ];
 
 fn main() -> anyhow::Result<()> {

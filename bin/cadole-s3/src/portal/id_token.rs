@@ -124,10 +124,16 @@ impl<'a> IdToken<'a> {
         };
         let is_recent =
             |time: &Value| time_ms(time).is_some_and(|ms| now_ms.saturating_sub(ms) <= SECOND_FACTOR_MS);
+        let names_factor = texts(factors).any(|value| expected.factor_values.iter().any(|it| it == value));
+        let is_fresh = claims.auth_time.iter().all(is_recent);
+        if names_factor && !is_fresh {
+            tracing::warn!(
+                auth_time = ?claims.auth_time,
+                "a second factor does not count, since the identity provider states no recent sign-in in the claim auth_time"
+            );
+        }
         Ok(VerifiedToken {
-            has_second_factor: texts(factors)
-                .any(|value| expected.factor_values.iter().any(|it| it == value))
-                && claims.auth_time.iter().all(is_recent),
+            has_second_factor: names_factor && is_fresh,
             email: texts(&claims.email).find(|it| it.len() <= FIELD_BYTES_MAX).unwrap_or_default().to_owned(),
             account: PortalAccount { issuer: claims.iss, subject: claims.sub },
             signed_part: self.signed_part.into(),

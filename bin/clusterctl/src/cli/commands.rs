@@ -8,8 +8,8 @@ use proto::TenantName;
 use crate::task::moved::MoveOptions;
 use crate::{
     approve, audit, bench, bucket, can_stop, cert, disk, group, import, lock, maintenance, meta, node,
-    object, offline, plan, portal, profile, protect, prove, rebalance, recode, s3, scrub, task, tenant,
-    upgrade, upload, usage, vault, whatif,
+    object, offline, plan, portal, profile, protect, prove, rebalance, recode, recover, s3, scrub, task,
+    tenant, upgrade, upload, usage, vault, whatif,
 };
 
 const SHARED: &str = "Options of all commands";
@@ -57,6 +57,8 @@ pub(crate) enum Command {
     Plan(Box<plan::Arguments>),
     /// Check that the data of all tenants is readable, and which failures it tolerates. Makes a signed report.
     Prove(prove::Arguments),
+    /// After a disaster: find out what is lost, bring it back step by step, and account for each tenant.
+    Recover(recover::Arguments),
     /// Show the power of each storage node, and the energy per TB and month.
     Energy,
     /// Storage nodes.

@@ -8,8 +8,8 @@ use super::help;
 use crate::shared::session::Session;
 use crate::{
     approve, audit, bench, bucket, can_stop, cert, completions, disk, energy, group, health, import, lock,
-    maintenance, meta, node, object, offline, plan, portal, profile, protect, prove, rebalance, recode, s3,
-    scrub, status, task, tenant, upgrade, upload, usage, vault, whatif,
+    maintenance, meta, node, object, offline, plan, portal, profile, protect, prove, rebalance, recode,
+    recover, s3, scrub, status, task, tenant, upgrade, upload, usage, vault, whatif,
 };
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
@@ -28,6 +28,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Whatif(arguments) => whatif::run(session, &arguments).await?,
         Command::Plan(arguments) => return plan::run(session, &arguments).await,
         Command::Recode(arguments) => return recode::run(session, &arguments).await,
+        Command::Recover(arguments) => return recover::run(session, &arguments).await,
         Command::Prove(arguments) => return prove::run(session, arguments).await,
         Command::Energy => energy::run(session).await?,
         Command::Upgrade(command) => upgrade::run(session, command).await?,

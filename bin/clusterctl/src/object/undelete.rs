@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use client::Bucket;
+use client::read_back::{Outcome, Selection};
 use os::Host;
 use proto::time::Period;
 use proto::{ErrorCode, Failure, Timestamp, wire};
@@ -12,6 +13,7 @@ use serde::Serialize;
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::{applied_settings, refuse_later_settings};
 use crate::shared::object_path::Path;
+use crate::shared::outcome;
 use crate::shared::output::{Format, PagedTable, SEE_RECOVERY, count, exact_time, line, note, size, time};
 use crate::shared::progress::{counter, spinner};
 use crate::shared::question::{ask, warn};
@@ -102,6 +104,23 @@ impl Later {
         }
     }
 
+    /// As in [`Outcome`]. Only operators get a plan, so for other callers the grace period decides.
+    async fn purged(
+        &self,
+        session: &Session,
+        selection: &Selection,
+        as_of_ms: u64,
+        is_too_old: bool,
+    ) -> anyhow::Result<Option<u64>> {
+        let Some(plan) = &self.plan else { return Ok(is_too_old.then_some(0)) };
+        let mut activity = Vec::new();
+        if as_of_ms < plan.complete_from_ms && session.is_operator() {
+            activity = session.admin().await?.history(&selection.tenant.parse()?, as_of_ms).await?.activity;
+        }
+        let asked = wire::Restore { bucket: selection.bucket.clone(), as_of_ms, ..Default::default() };
+        Ok(restore::purged_versions(&asked, plan.complete_from_ms, &activity))
+    }
+
     fn tell_newer_keys(&self) {
         match &self.plan {
             None => note("keys that did not exist at that time stay"),
@@ -155,13 +174,13 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         is_key,
         ..Default::default()
     };
+    let selection =
+        Selection { tenant: bucket.tenant().to_string(), only_current: true, ..Selection::from(&asked) };
     let mut search = Search {
         bucket: &bucket,
         next: Some(wire::FindDeleted { prefix, is_key, as_of_ms, ..Default::default() }),
     };
-    if as_of_ms > 0 {
-        check_reach(session, as_of_ms).await?;
-    }
+    let is_purged = as_of_ms > 0 && check_reach(session, as_of_ms).await?;
     let Plan { objects, bytes, replaced, oldest_ms } =
         plan(search.clone(), arguments.dry_run && session.format == Format::Text).await?;
     if objects == 0 {
@@ -179,6 +198,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let mut value = UndeleteJson { objects, bytes, replaced, restored: 0, newer_keys: None };
     let later = Later::read(session, &bucket, as_of_ms, is_key).await?;
     value.newer_keys = later.plan.as_ref().filter(|_| !is_key).map(|plan| plan.counts.newer_keys);
+    let purged = later.purged(session, &selection, as_of_ms, is_purged).await?;
     if as_of_ms > 0 && !is_key {
         later.tell_newer_keys();
     }
@@ -211,7 +231,10 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
                 format!("would restore {text}")
             }
         });
-        return Ok(ExitCode::SUCCESS);
+        if arguments.dry_run {
+            return Ok(ExitCode::SUCCESS);
+        }
+        return check(session, selection, purged).await;
     }
     let now = bucket.settings().await.with_context(|| {
         format!("{} can be restored into a bucket of the same name", count(objects, "object"))
@@ -233,13 +256,19 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     session.format.print(&value, || format!("restored {}", count(restored, "object")));
     recipient.check(&asked, false).await?;
     if restored >= objects {
-        return Ok(ExitCode::SUCCESS);
+        return check(session, selection, purged).await;
     }
     note(&format!(
         "clusterctl: {} changed or were purged meanwhile: stop the writers, and run the command again",
         objects - restored
     ));
     Ok(ExitCode::FAILURE)
+}
+
+/// A repeated command has nothing to restore either, but then its selection has objects.
+async fn check(session: &Session, selection: Selection, purged: Option<u64>) -> anyhow::Result<ExitCode> {
+    let read = outcome::read_back(&session.connect().await?, selection).await?;
+    Ok(outcome::end(&Outcome { is_empty: read.versions.versions == 0, purged, read, ..Outcome::default() }))
 }
 
 /// The reply of `object undelete`.
@@ -281,8 +310,8 @@ async fn plan(mut search: Search<'_>, lists: bool) -> anyhow::Result<Plan> {
     Ok(plan)
 }
 
-/// Warns when objects of that time may have been purged.
-async fn check_reach(session: &Session, as_of_ms: u64) -> anyhow::Result<()> {
+/// Warns when objects of that time may have been purged, and returns whether that is so.
+async fn check_reach(session: &Session, as_of_ms: u64) -> anyhow::Result<bool> {
     let status = session.admin().await?.status().await?;
     let protection = status.protection.unwrap_or_default();
     let grace_ms = protection.safeguards.unwrap_or_default().grace_ms;
@@ -299,6 +328,8 @@ async fn check_reach(session: &Session, as_of_ms: u64) -> anyhow::Result<()> {
             "clusterctl: some objects of that time may be gone, since space was short at {}; {SEE_RECOVERY}",
             time(protection.full_ms)
         ));
+    } else {
+        return Ok(false);
     }
-    Ok(())
+    Ok(true)
 }

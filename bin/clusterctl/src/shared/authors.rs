@@ -26,6 +26,11 @@ impl Authors {
         self.0.values().cloned().collect()
     }
 
+    /// The authors that a vault knows of a tenant.
+    pub(crate) async fn of_vault(vault: &client::Cluster<Host>, tenant: &str) -> anyhow::Result<Self> {
+        Ok(Self::from(::vault::authors(vault, tenant, proto::limits::OPEN_POINT).await?))
+    }
+
     /// The authors that these words name. The holder of a certificate stands for all its certificates.
     ///
     /// A word without an author is refused, since a restore for a mistyped key would end well and undo nothing.

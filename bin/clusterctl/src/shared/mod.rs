@@ -13,6 +13,7 @@ pub(crate) mod loss_limits;
 pub(crate) mod many;
 pub(crate) mod new_file;
 pub(crate) mod object_path;
+pub(crate) mod outcome;
 pub(crate) mod output;
 pub(crate) mod progress;
 pub(crate) mod question;

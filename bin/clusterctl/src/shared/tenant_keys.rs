@@ -2,11 +2,10 @@
 
 use anyhow::Context;
 use client::Cluster;
-use keys::{KeyId, SealingKeyRing, TenantKeychain};
+use keys::{KeyId, SealingKeyRing};
 use os::Host;
-use os::rng::OsRng;
 use proto::TenantName;
-use proto::wire::{self, KeyOrigin, TenantKey, TenantKeys};
+use proto::wire::{self, TenantKey, TenantKeys};
 
 use super::session::Session;
 
@@ -22,8 +21,7 @@ pub(crate) async fn rewrapped(
     tenant: &TenantName,
     key: &TenantKey,
 ) -> anyhow::Result<TenantKey> {
-    let current_key = ring.current_key(cluster).await?;
-    current_key.reseal_tenant_key(&OsRng::new(), &ring.with_retired(), tenant.as_str(), key).with_context(|| {
+    ::vault::keys::rewrapped(cluster, ring, tenant, key).await.with_context(|| {
         format!("key {} of tenant {tenant} cannot be used (`clusterctl s3 sealing-key merge FILE` adds older sealing keys)", KeyId(key.id))
     })
 }
@@ -35,10 +33,8 @@ pub(crate) async fn import(
     tenant: &TenantName,
     key: TenantKey,
 ) -> anyhow::Result<()> {
-    // An intruder may know the old key, so new objects get another one. A frozen tenant gets none, but its restore must go on.
-    drop(TenantKeychain::for_writing(cluster, ring.clone(), tenant.as_str()).await);
     let failed = format!("key {} of tenant {tenant} cannot be added", KeyId(key.id));
-    cluster.add_tenant_key(tenant, key, KeyOrigin::Import).await.map(drop).context(failed)
+    ::vault::keys::import(cluster, ring, tenant, key).await.context(failed)
 }
 
 /// The command that continues an approved erasure.

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::builder::NonEmptyStringValueParser;
 use client::Admin;
+use client::read_back::{Outcome, Selection};
 use os::Host;
 use proto::limits::{HOUR_MS, LOOK_BACK_MS};
 use proto::wire::change_request::Change;
@@ -20,12 +21,12 @@ use crate::shared::arguments::parse_time;
 use crate::shared::authors::Authors;
 use crate::shared::bucket_settings::{Difference, differences, rule_text};
 use crate::shared::exit::EXIT_IN_DOUBT;
-use crate::shared::exposure;
 use crate::shared::output::{SEE_RECOVERY, count, exact_time, labelled, note};
 use crate::shared::progress::spinner;
 use crate::shared::question::confirm_plan;
 use crate::shared::recipient::Recipient;
 use crate::shared::session::Session;
+use crate::shared::{exposure, outcome};
 use crate::task::restore::{CountsJson, counts_json, counts_text, result_text, subject};
 use crate::task::{self, TaskJson, watch};
 
@@ -38,7 +39,8 @@ const BYSTANDERS_MAX: usize = 10;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Exit status with --by: 8 if the restore has ended, and names files that somebody has to look at"
+    after_help = "Exit status: 3 the prefix or the key matches nothing; 7 versions are unreadable; 8 versions of that time are purged, \
+                  or somebody has to look at the named files"
 )]
 pub(crate) struct Arguments {
     /// Name of the tenant.
@@ -94,7 +96,7 @@ pub(crate) struct Plan {
     pub(crate) counts: wire::RestoreCounts,
     pub(crate) buckets: Vec<wire::BucketChange>,
     files: Vec<wire::DoubtfulFile>,
-    complete_from_ms: u64,
+    pub(crate) complete_from_ms: u64,
 }
 
 /// A plan with all that the operator has to know about it.
@@ -103,6 +105,8 @@ struct Proposal {
     plan: Plan,
     authors: Authors,
     warnings: Vec<String>,
+    /// As in [`Outcome`].
+    purged: Option<u64>,
     /// The files of each kind of doubt that the text names.
     named_max: usize,
 }
@@ -155,7 +159,8 @@ impl Proposal {
         if restore.into.is_empty() {
             warnings.extend(warnings_of_history(&restore, &history, &authors));
         }
-        Ok(Self { restore, plan, authors, warnings, named_max })
+        let purged = purged_versions(&restore, plan.complete_from_ms, &history.activity);
+        Ok(Self { restore, plan, authors, warnings, purged, named_max })
     }
 
     /// The advised commands may undo locks that this restore does not meet.
@@ -167,27 +172,28 @@ impl Proposal {
         Doubts { restore: &restore, files: &self.plan.files, authors: &self.authors }.to_lines(self.named_max)
     }
 
-    /// The exit status after the end of the task. A restore to a time does exactly as it is told, so it has no doubts of its own.
-    fn exit_status(&self) -> ExitCode {
-        if !self.restore.is_by_author() {
-            return ExitCode::SUCCESS;
+    /// Whether a restore of some keys finds none of them at its time.
+    fn matches_nothing(&self) -> bool {
+        let Self { restore, plan, .. } = self;
+        let lacks_earlier = plan.counts.existed == Some(0) && !restore.removes_newer;
+        !restore.prefix.is_empty() && (plan.counts.versions_read == 0 || lacks_earlier)
+    }
+
+    /// The check after the end of the task. A restore to a time does exactly as it is told, so it has no doubts of its own.
+    async fn end(&self, session: &Session) -> anyhow::Result<ExitCode> {
+        let mut doubts = 0;
+        if self.restore.is_by_author() {
+            doubts = BTreeSet::from_iter(self.plan.files.iter().map(|file| (&file.bucket, &file.key))).len()
+                as u64;
         }
-        let doubts =
-            BTreeSet::from_iter(self.plan.files.iter().map(|file| (&file.bucket, &file.key))).len() as u64;
         if doubts > 0 {
             note(&format!(
                 "clusterctl: the restore has ended, but somebody has to look at {}",
                 count(doubts, "file")
             ));
-            return EXIT_IN_DOUBT.into();
         }
-        if self.restore.as_of_ms < self.plan.complete_from_ms {
-            note(&format!(
-                "clusterctl: the restore has ended, but purged versions may be missing; {SEE_RECOVERY}"
-            ));
-            return EXIT_IN_DOUBT.into();
-        }
-        ExitCode::SUCCESS
+        let read = outcome::read_back(&session.connect().await?, Selection::from(&self.restore)).await?;
+        Ok(outcome::end(&Outcome { purged: self.purged, doubts, read, ..Outcome::default() }))
     }
 
     fn to_json(&self) -> PlanJson {
@@ -271,13 +277,18 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         session.say(&format!("task {} runs already", task.id));
         let waits = !arguments.no_wait && !arguments.dry_run;
         follow(session, &admin, task, None, waits).await?;
-        if !waits || !restore.is_by_author() {
+        if !waits {
             return Ok(ExitCode::SUCCESS);
+        }
+        if !restore.into.is_empty() {
+            // No plan copies into a bucket that exists.
+            let read = outcome::read_back(&session.connect().await?, Selection::from(&restore)).await?;
+            return Ok(outcome::end(&Outcome { read, ..Outcome::default() }));
         }
         // The first plan is gone, but another one finds the files that are still in doubt.
         let rest = Proposal::read(session, &admin, restore, named_max).await?;
         rest.doubt_lines().iter().for_each(|line| note(line));
-        return Ok(rest.exit_status());
+        return rest.end(session).await;
     }
     let proposal = Proposal::read(session, &admin, restore, named_max).await?;
     let restore = &proposal.restore;
@@ -285,6 +296,10 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     if arguments.dry_run {
         session.format.print(&DryRunJson { plan: value }, || text);
         return Ok(ExitCode::SUCCESS);
+    }
+    if proposal.matches_nothing() {
+        session.format.print(&DryRunJson { plan: value }, || text);
+        return Ok(outcome::end(&Outcome { is_empty: true, purged: proposal.purged, ..Outcome::default() }));
     }
     confirm_plan(session, arguments.yes, &text, "continue?")?;
     let change = Change::Restore(restore.clone());
@@ -318,7 +333,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         note("clusterctl: the restore has ended, but others have changed files since its plan");
         return Ok(EXIT_IN_DOUBT.into());
     }
-    Ok(proposal.exit_status())
+    proposal.end(session).await
 }
 
 async fn order_of(admin: &Admin<Host>, arguments: &Arguments) -> anyhow::Result<wire::Restore> {
@@ -416,6 +431,23 @@ async fn warnings(session: &Session, restore: &wire::Restore, plan: &Plan) -> an
         warnings.extend(lasting_rules(plan, &buckets));
     }
     Ok(warnings)
+}
+
+/// An upper bound of the versions that a restore needs, and that are purged. `None` if nothing of its time is purged.
+pub(crate) fn purged_versions(
+    restore: &wire::Restore,
+    complete_from_ms: u64,
+    activity: &[wire::Activity],
+) -> Option<u64> {
+    if restore.as_of_ms >= complete_from_ms {
+        return None;
+    }
+    let is_purged = |hour: &&wire::Activity| {
+        let is_selected =
+            restore.bucket.is_empty() || hour.bucket.is_empty() || hour.bucket == restore.bucket;
+        is_selected && hour.last_ms > restore.as_of_ms && hour.first_ms <= complete_from_ms
+    };
+    Some(activity.iter().filter(is_purged).map(|hour| hour.lost.unwrap_or_default().versions).sum())
 }
 
 /// The warnings about the alarm, about the preparation of the attack, and about honest work.

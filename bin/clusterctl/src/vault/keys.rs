@@ -1,7 +1,9 @@
 //! The tenant keys that a restore brings from the vault, because the cluster lacks them.
 
-use ::vault::{Restore, RestoreCounts};
+use std::collections::BTreeSet;
+
 use anyhow::{Context, ensure};
+use client::Cluster;
 use keys::KeyId;
 use os::Host;
 use proto::TenantName;
@@ -27,18 +29,20 @@ impl MissingKeys {
     /// Changes nothing.
     pub(super) async fn find(
         session: &Session,
-        restore: &Restore<Host>,
-        plan: &RestoreCounts,
+        vault: &Cluster<Host>,
+        target: &Cluster<Host>,
+        tenant: &str,
+        needed: &BTreeSet<u64>,
     ) -> anyhow::Result<Self> {
-        let (tenant, mut keys) = (restore.into.tenant.parse::<TenantName>()?, Self::default());
-        let own = restore.target.tenant_keys(&tenant).await?.keys.unwrap_or_default();
+        let (tenant, mut keys) = (tenant.parse::<TenantName>()?, Self::default());
+        let own = target.tenant_keys(&tenant).await?.keys.unwrap_or_default();
         let missing: Vec<_> =
-            plan.tenant_keys.iter().filter(|id| own.key(**id).is_none()).map(|id| KeyId(*id)).collect();
+            needed.iter().filter(|id| own.key(**id).is_none()).map(|id| KeyId(*id)).collect();
         if missing.is_empty() {
             return Ok(keys);
         }
         let ring = KeyFile::configured(session).context("the restore has to bring tenant keys back")?.ring;
-        let copies = ::vault::keys::of_tenant(&restore.vault, tenant.as_str()).await?;
+        let copies = ::vault::keys::of_tenant(vault, tenant.as_str()).await?;
         for id in missing {
             let fetch = async {
                 ensure!(
@@ -48,7 +52,7 @@ impl MissingKeys {
                 let copy = copies
                     .key(id.0)
                     .with_context(|| format!("the vault lacks key {id} of tenant {tenant}"))?;
-                rewrapped(&restore.target, &ring, &tenant, copy).await
+                rewrapped(target, &ring, &tenant, copy).await
             };
             match fetch.await {
                 Ok(key) => {
@@ -61,15 +65,14 @@ impl MissingKeys {
         Ok(keys)
     }
 
-    pub(super) async fn add(&self, session: &Session, restore: &Restore<Host>) -> anyhow::Result<()> {
+    pub(super) async fn add(
+        &self,
+        session: &Session,
+        target: &Cluster<Host>,
+        tenant: &str,
+    ) -> anyhow::Result<()> {
         for key in &self.found {
-            import(
-                &restore.target,
-                &KeyFile::configured(session)?.ring,
-                &restore.into.tenant.parse()?,
-                key.clone(),
-            )
-            .await?;
+            import(target, &KeyFile::configured(session)?.ring, &tenant.parse()?, key.clone()).await?;
         }
         Ok(())
     }

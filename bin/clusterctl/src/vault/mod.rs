@@ -1,6 +1,7 @@
 //! `clusterctl vault`: the copy at a second site.
 
 mod check;
+mod exact;
 mod follow;
 mod keys;
 mod pull;
@@ -32,7 +33,7 @@ use crate::shared::session::Session;
 use crate::shared::{approval, progress};
 
 /// The pause before work continues after a site has not answered.
-const RETRY: Duration = Duration::from_secs(10);
+pub(crate) const RETRY: Duration = Duration::from_secs(10);
 /// The time between two looks at work that goes on.
 const WATCH: Duration = Duration::from_millis(250);
 /// The operator's clock may be ahead of the vault's by this much.
@@ -94,10 +95,11 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Pull(arguments) => return pull::run(session, &arguments).await,
         Command::Verify(arguments) => return check::run(session, &arguments, None).await,
         Command::Drill(drill) => return check::run(session, &drill.check, Some(&drill.sealing_key)).await,
+        Command::Restore(arguments) if arguments.exact => return exact::run(session, &arguments).await,
         Command::Restore(arguments) => return restore::run(session, &arguments).await,
         Command::Follow(arguments) => follow::run(session, &arguments).await?,
         Command::Accept(arguments) => follow::accept(session, &arguments).await?,
-        Command::TakeOver(arguments) => take_over::run(session, &arguments).await?,
+        Command::TakeOver(arguments) => return take_over::run(session, &arguments).await,
         Command::Points { bucket } => status::points(session, &bucket).await?,
         Command::Audit => status::audit(session).await?,
         Command::Forget { name } => {
@@ -156,7 +158,9 @@ async fn read_vault(cluster: &Cluster<Host>, as_of_ms: u64) -> anyhow::Result<Va
 }
 
 /// A warning if a point of this time may have the work of an intruder.
-fn alarm_warning(vault: &VaultState, tenant: &str, completed_ms: u64) -> Option<String> {
+///
+/// `flag` is the beginning of the option that chooses a time for the tenant.
+fn alarm_warning(vault: &VaultState, tenant: &str, completed_ms: u64, flag: &str) -> Option<String> {
     let began_ms = *vault.alarms_ms.get(tenant)?;
     let losses = vault
         .mass_changes
@@ -176,7 +180,7 @@ fn alarm_warning(vault: &VaultState, tenant: &str, completed_ms: u64) -> Option<
         String::new()
     };
     Some(format!(
-        "warning: tenant {tenant} has had an alarm since {}, and this is a later state{left}: choose an earlier one with --as-of {}",
+        "warning: tenant {tenant} has had an alarm since {}, and this is a later state{left}: choose an earlier one with {flag}{}",
         exact_time(began_ms),
         exact_time(began_ms.saturating_sub(1))
     ))
@@ -198,6 +202,25 @@ async fn watch(cluster: &Cluster<Host>) -> anyhow::Result<VaultRow> {
         bar.set_position(walk.versions_done);
         tokio::time::sleep(WATCH).await;
     }
+}
+
+/// Shows the bytes that pass a link during a restore.
+async fn with_progress(
+    link: &Link,
+    bytes: u64,
+    work: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<()> {
+    let bar = progress::bar("restoring", bytes);
+    let earlier_bytes = link.bytes();
+    let mut work = Box::pin(work);
+    let done = loop {
+        match tokio::time::timeout(WATCH, &mut work).await {
+            Ok(done) => break done,
+            Err(_) => bar.set_position(link.bytes() - earlier_bytes),
+        }
+    };
+    bar.finish_and_clear();
+    done
 }
 
 /// Waits before another attempt, unless the error needs an operator.

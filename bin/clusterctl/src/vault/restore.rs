@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use ::vault::{Restore, RestoreCounts, Unreadable, bucket_settings};
+use ::vault::{Repair, RepairCounts, Restore, RestoreCounts, Unreadable, bucket_settings};
 use anyhow::{Context, ensure};
 use client::Cluster;
+use client::read_back::{Depth, Findings, Outcome, Selection};
 use os::Host;
 use proto::text::quoted;
 use proto::time::Period;
@@ -19,6 +20,7 @@ use super::keys::{KeysJson, MissingKeys};
 use super::status::PointJson;
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::{applied_settings, differences, refuse_later_settings};
+use crate::shared::outcome::{self, CheckJson};
 use crate::shared::output::{count, exact_time, labelled, note, size};
 use crate::shared::progress;
 use crate::shared::question::ask;
@@ -26,52 +28,68 @@ use crate::shared::session::Session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The bucket.
-    bucket: BucketName,
+    /// The bucket. With --exact, the default is all buckets of the tenant.
+    #[arg(required_unless_present = "exact")]
+    pub(super) bucket: Option<BucketName>,
+    /// Bring back all versions with their ids, dates, delete markers, tags and locks. Other versions of these keys are deleted.
+    #[arg(long, conflicts_with_all = ["lost_locks", "replace_equal"])]
+    pub(super) exact: bool,
+    /// With --exact: also delete the keys that the point lacks. They get a grace period.
+    #[arg(long, requires = "exact", conflicts_with = "keep_newer")]
+    pub(super) remove_newer: bool,
+    /// With --exact: leave out the changes of this access key, certificate or member. May be repeated.
+    #[arg(long, value_name = "AUTHOR", requires_all = ["exact", "since"])]
+    pub(super) leave_out: Vec<String>,
+    /// With --leave-out: only their changes after this time.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "leave_out")]
+    pub(super) since: Option<Timestamp>,
+    /// With --into: leave out retentions and legal holds, so that the copy can be removed after a drill.
+    #[arg(long, requires = "into")]
+    pub(super) without_locks: bool,
     /// A configuration with the addresses of the vault and the certificate of a reader.
     #[arg(long, value_name = "FILE")]
-    from: PathBuf,
+    pub(super) from: PathBuf,
     /// Use the point that was the newest at this time, with its zone. Default: the newest point.
     #[arg(long, value_name = "TIME", value_parser = parse_time, group = "which")]
-    as_of: Option<Timestamp>,
+    pub(super) as_of: Option<Timestamp>,
     /// Use the point with this number.
-    #[arg(long, value_name = "NUMBER", group = "which")]
-    point: Option<u64>,
+    #[arg(long, value_name = "NUMBER", group = "which", requires = "bucket")]
+    pub(super) point: Option<u64>,
     /// Restore the versions that the source has lost despite COMPLIANCE retentions, each under KEY@VERSION.POINT.
     #[arg(long, group = "which")]
-    lost_locks: bool,
+    pub(super) lost_locks: bool,
     /// Only the keys that begin with this text.
     #[arg(long, default_value = "", hide_default_value = true)]
-    prefix: String,
+    pub(super) prefix: String,
     /// Only this key.
     #[arg(long, conflicts_with = "prefix")]
-    key: Option<String>,
+    pub(super) key: Option<String>,
     /// Restore into this bucket instead.
-    #[arg(long, value_name = "BUCKET")]
-    into: Option<BucketName>,
+    #[arg(long, value_name = "BUCKET", requires = "bucket")]
+    pub(super) into: Option<BucketName>,
     /// The profile of the bucket, if it has to be created. Default: the only one.
     #[arg(long)]
-    profile: Option<ProfileName>,
-    /// Skip the keys that were written later than the point's version of them.
+    pub(super) profile: Option<ProfileName>,
+    /// Keep what was written, deleted or restored later than the point's version. With --exact, earlier deletions are repeated.
     #[arg(long)]
-    keep_newer: bool,
+    pub(super) keep_newer: bool,
     /// Also restore the keys whose size, checksums and attributes are those of the point.
     #[arg(long)]
-    replace_equal: bool,
+    pub(super) replace_equal: bool,
     /// Do not read such keys to find out whether their bytes are lost. This makes a repeated restore quicker.
     #[arg(long, conflicts_with = "replace_equal")]
-    trust_equal: bool,
+    pub(super) trust_equal: bool,
     /// Go on although the bucket has a default retention or expiry rules that the point lacks. They apply to the restored objects.
     #[arg(long)]
-    apply_later_settings: bool,
+    pub(super) apply_later_settings: bool,
     #[command(flatten)]
-    bandwidth: Bandwidth,
+    pub(super) bandwidth: Bandwidth,
     /// Only show the plan.
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     /// Do not ask.
     #[arg(long, short)]
-    yes: bool,
+    pub(super) yes: bool,
 }
 
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
@@ -81,16 +99,29 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         Err(error) if error.code() == Some(ErrorCode::NoSuchBucket) => None,
         found => Some(found?),
     };
-    let profile = choose_profile(&restore, bucket.as_ref(), arguments).await?;
-    let keys = MissingKeys::find(session, &restore, &plan).await?;
-    let then = match restore.point {
+    let profile = choose_profile(&restore.target, &restore.into, bucket.as_ref(), arguments).await?;
+    let keys =
+        MissingKeys::find(session, &restore.vault, &restore.target, &restore.into.tenant, &plan.tenant_keys)
+            .await?;
+    let mut then = match restore.point {
         Some(point) => Some(bucket_settings(&restore.vault, &restore.from, point).await?),
         None => None,
     };
+    if arguments.without_locks {
+        ensure!(
+            bucket.as_ref().is_none_or(|it| it.lock.is_none()),
+            "{} has object lock: name a new bucket",
+            restore.into
+        );
+        then.iter_mut().for_each(|settings| settings.lock = None);
+    }
     let mut lines = plan_lines(&restore, point.as_ref(), bucket.as_ref(), &plan).await?;
+    if bucket.as_ref().or(then.as_ref()).is_some_and(|settings| settings.lock.is_some()) {
+        lines.extend(locks_line(plan.locked, plan.compliance_until_ms, arguments.into.is_some()));
+    }
     lines.extend(then.iter().flat_map(|then| left_behind(&restore, then, bucket.as_ref())));
     let text = lines.join("\n") + &keys.text();
-    let to_json = |counts: &RestoreCounts| RestoreJson {
+    let to_json = |counts: &RestoreCounts, repaired, check| RestoreJson {
         point: point.as_ref().map(super::status::point_json),
         dry_run: arguments.dry_run,
         objects: counts.restored.versions,
@@ -102,6 +133,8 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         tenant_keys: keys.to_json(),
         unreadable: counts.unreadable,
         relocked: counts.relocked,
+        repaired,
+        check,
     };
     let compared = then
         .as_ref()
@@ -109,10 +142,12 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         .filter(|_| restore.into == restore.from && !arguments.apply_later_settings);
     let remedy = "Remove them first, or restore --into a new bucket";
     let mut refusal = compared.and_then(|(then, now)| refuse_later_settings(Some(then), now, remedy).err());
-    if arguments.dry_run || plan.restored.versions + plan.equal == 0 && bucket.is_some() {
-        session.format.print(&to_json(&plan), || text);
+    let is_empty = plan.restored.versions + plan.equal + plan.newer == 0 && !arguments.lost_locks;
+    let is_selected = !restore.prefix.is_empty();
+    if arguments.dry_run || (is_empty && is_selected) {
+        session.format.print(&to_json(&plan, 0, None), || text);
         refusal.iter().for_each(|error| note(&format!("warning: {error}")));
-        return Ok(ExitCode::SUCCESS);
+        return Ok(outcome::end(&Outcome { is_empty: !arguments.dry_run, ..Outcome::default() }));
     }
     text.lines().for_each(note);
     if plan.restored.versions + plan.relocked > 0 || bucket.is_none() || keys.adds_any() {
@@ -121,21 +156,84 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     } else if !arguments.trust_equal && (!arguments.yes || refusal.is_some()) {
         restore.unreadable = Unreadable::Report;
     }
-    keys.add(session, &restore).await?;
+    keys.add(session, &restore.target, &restore.into.tenant).await?;
     if bucket.is_none() {
-        create_bucket(&restore, profile, then.unwrap_or_default()).await?;
+        create_bucket(&restore.target, &restore.into, profile, then.unwrap_or_default()).await?;
+    }
+    let selection = Selection {
+        tenant: restore.into.tenant.clone(),
+        bucket: restore.into.bucket.clone(),
+        prefix: restore.prefix.clone().into(),
+        is_key: restore.is_key && !arguments.lost_locks,
+        only_current: false,
+    };
+    // A version that can be repaired keeps its id and its lock, so that comes before a new version.
+    let mut repaired = 0;
+    if restore.unreadable == Unreadable::Replace && bucket.is_some() {
+        let from = Some(restore.from.clone());
+        let repair = Repair {
+            vault: restore.vault.clone(),
+            target: restore.target.clone(),
+            from,
+            link: restore.link.clone(),
+        };
+        let counts = repair_in_place(&repair, &selection, Depth::Ends).await?;
+        outcome::unreadable_lines(&counts.read)
+            .iter()
+            .for_each(|line| note(&format!("not repaired: {line}")));
+        repaired = counts.repaired;
     }
     let bytes = plan.restored.bytes + if arguments.trust_equal { 0 } else { plan.equal_bytes };
     let done =
         carry_out(&restore, bytes).await.context("the restore has stopped; the same command continues it")?;
-    session.format.print(&to_json(&done), || result_text(&restore.into, &done));
+    let outcome =
+        Outcome { read: outcome::read_back(&restore.target, selection).await?, ..Outcome::default() };
+    let check = Some(outcome::to_json(&outcome));
+    session.format.print(&to_json(&done, repaired, check), || result_text(&restore.into, &done, repaired));
     if done.failed > 0 && restore.unreadable == Unreadable::Report {
         note(
             &refusal
                 .map_or("to restore the unreadable objects, add --yes".to_owned(), |error| error.to_string()),
         );
     }
-    Ok(if done.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let status = outcome::end(&outcome);
+    Ok(if done.failed == 0 { status } else { ExitCode::FAILURE })
+}
+
+/// Reads a selection back, and repairs its unreadable versions from the vault.
+pub(super) async fn repair_in_place(
+    repair: &Repair<Host>,
+    selection: &Selection,
+    depth: Depth,
+) -> anyhow::Result<RepairCounts> {
+    let checking = progress::spinner("checking");
+    let mut tell = |read: &Findings| {
+        checking.set_message(format!("checking: {}", count(read.versions.versions, "version")))
+    };
+    let counts = loop {
+        match repair.run(selection, depth, &mut tell).await {
+            Ok(counts) => break counts,
+            Err(error) => super::wait_out(error).await?,
+        }
+    };
+    checking.finish_and_clear();
+    Ok(counts)
+}
+
+/// The line of a plan about the locks that the restored versions get.
+pub(super) fn locks_line(locked: u64, compliance_until_ms: u64, is_copy: bool) -> Option<String> {
+    if locked == 0 {
+        return None;
+    }
+    let mut text = format!("{} get their retention or legal hold", count(locked, "version"));
+    if compliance_until_ms != 0 {
+        let until = Timestamp::from_millis(compliance_until_ms);
+        text += &format!("; nobody can delete those in COMPLIANCE mode, or their bucket, until {until}");
+    }
+    if is_copy {
+        text += "; for a drill, add --without-locks";
+    }
+    Some(labelled("locks", &text))
 }
 
 /// The reply of `vault restore`: the plan or the result.
@@ -152,18 +250,23 @@ struct RestoreJson {
     tenant_keys: KeysJson,
     unreadable: u64,
     relocked: u64,
+    /// The unreadable versions that were repaired in place.
+    repaired: u64,
+    /// Absent in a plan.
+    check: Option<CheckJson>,
 }
 
 async fn prepare(session: &Session, arguments: &Arguments) -> anyhow::Result<(Restore<Host>, Option<Point>)> {
     let tenant = session.tenant().await?;
     let vault = super::connect_reader(session, &arguments.from).await?;
     let name = |bucket: &BucketName| Collection::new(tenant.name().as_str(), bucket.as_str());
-    let from = name(&arguments.bucket);
+    let bucket = arguments.bucket.as_ref().context("name a bucket, or add --exact")?;
+    let from = name(bucket);
     let point = if arguments.lost_locks { None } else { Some(choose_point(&vault, &from, arguments).await?) };
     let restore = Restore {
         vault,
         from,
-        into: name(arguments.into.as_ref().unwrap_or(&arguments.bucket)),
+        into: name(arguments.into.as_ref().unwrap_or(bucket)),
         point: point.as_ref().map(|point| point.number),
         prefix: arguments.key.as_ref().unwrap_or(&arguments.prefix).clone(),
         is_key: arguments.key.is_some(),
@@ -190,30 +293,33 @@ async fn compare(restore: &Restore<Host>) -> anyhow::Result<RestoreCounts> {
     Ok(plan)
 }
 
-async fn choose_profile(
-    restore: &Restore<Host>,
+pub(super) async fn choose_profile(
+    target: &Cluster<Host>,
+    into: &Collection,
     bucket: Option<&wire::Bucket>,
     arguments: &Arguments,
 ) -> anyhow::Result<String> {
     let profile = match (bucket, &arguments.profile) {
         (Some(bucket), _) => bucket.profile.clone(),
         (None, Some(profile)) => profile.to_string(),
-        (None, None) => only_profile(&restore.target).await?,
+        (None, None) => only_profile(target).await?,
     };
     ensure!(
         arguments.profile.iter().all(|it| it.as_str() == profile),
-        "{} exists with profile {profile}: leave out --profile",
-        restore.into
+        "{into} exists with profile {profile}: leave out --profile"
     );
     Ok(profile)
 }
 
-fn result_text(into: &Collection, done: &RestoreCounts) -> String {
+fn result_text(into: &Collection, done: &RestoreCounts, repaired: u64) -> String {
     let mut lines = Vec::from_iter(done.failures.iter().map(|reason| printable(reason).into_owned()));
     lines.extend(
         (done.unreadable > 0)
             .then(|| format!("replaced {} that could not be read", count(done.unreadable, "object"))),
     );
+    if repaired > 0 {
+        lines.push(format!("repaired {} in place", count(repaired, "unreadable version")));
+    }
     lines.extend((done.relocked > 0).then(|| format!("locked {} again", count(done.relocked, "object"))));
     let objects = count(done.restored.versions, "object");
     lines.push(format!(
@@ -224,7 +330,7 @@ fn result_text(into: &Collection, done: &RestoreCounts) -> String {
     lines.join("\n")
 }
 
-async fn choose_point(
+pub(super) async fn choose_point(
     vault: &Cluster<Host>,
     from: &Collection,
     arguments: &Arguments,
@@ -256,7 +362,7 @@ async fn choose_point(
         point.number,
         list()
     );
-    if let Some(warning) = super::alarm_warning(&state, &from.tenant, point.completed_ms) {
+    if let Some(warning) = super::alarm_warning(&state, &from.tenant, point.completed_ms, "--as-of ") {
         note(&format!("{warning}; to list the points: {}", list()));
     }
     Ok(point)
@@ -287,7 +393,11 @@ async fn plan_lines(
             plan.equal, plan.newer
         ),
     ];
-    lines.extend(removal(restore, point).await?.map(|text| labelled("warning", &text)));
+    lines.extend(
+        removal(&restore.vault, &restore.target, &restore.from.tenant, point)
+            .await?
+            .map(|text| labelled("warning", &text)),
+    );
     if plan.equal > 0 && restore.unreadable != Unreadable::Ignore {
         lines.push(labelled(
             "read",
@@ -316,7 +426,10 @@ async fn plan_lines(
 fn left_behind(restore: &Restore<Host>, then: &wire::Bucket, now: Option<&wire::Bucket>) -> Vec<String> {
     let mut lines = Vec::new();
     if then.versioning() != wire::Versioning::Never {
-        lines.push(labelled("omit", "the older versions and delete markers of the point"));
+        lines.push(labelled(
+            "omit",
+            "the older versions and delete markers of the point; --exact brings them back",
+        ));
     }
     if now.is_some() && restore.into == restore.from {
         let change = wire::BucketChange { then: Some(then.clone()), now: now.cloned() };
@@ -326,10 +439,14 @@ fn left_behind(restore: &Restore<Host>, then: &wire::Bucket, now: Option<&wire::
 }
 
 /// The vault's tombstone of the tenant, if the point belongs to a removed tenant.
-async fn removal(restore: &Restore<Host>, point: Option<&Point>) -> anyhow::Result<Option<String>> {
-    let name = &restore.from.tenant;
-    let removed_ms = ::vault::keys::of_tenant(&restore.vault, name).await?.removed_ms;
-    let tenant = restore.target.admin().tenants().await?.into_iter().find(|tenant| tenant.name == *name);
+pub(super) async fn removal(
+    vault: &Cluster<Host>,
+    target: &Cluster<Host>,
+    name: &str,
+    point: Option<&Point>,
+) -> anyhow::Result<Option<String>> {
+    let removed_ms = ::vault::keys::of_tenant(vault, name).await?.removed_ms;
+    let tenant = target.admin().tenants().await?.into_iter().find(|tenant| tenant.name == name);
     let created_ms = tenant.map_or(u64::MAX, |tenant| tenant.created_ms);
     let time = exact_time(removed_ms);
     Ok(if created_ms < removed_ms {
@@ -429,13 +546,13 @@ async fn losses(
 }
 
 /// Creates the bucket with the settings of the point. Its expiry rules and its quota could undo or stop the restore.
-async fn create_bucket(
-    restore: &Restore<Host>,
+pub(super) async fn create_bucket(
+    target: &Cluster<Host>,
+    into: &Collection,
     profile: String,
     settings: wire::Bucket,
 ) -> anyhow::Result<()> {
-    let target = &restore.target;
-    let names = || (restore.into.tenant.clone(), restore.into.bucket.clone(), target.command_id());
+    let names = || (into.tenant.clone(), into.bucket.clone(), target.command_id());
     let ((tenant, bucket, command_id), with_lock) = (names(), settings.lock.is_some());
     target
         .ask(wire::CreateBucket { tenant, bucket, profile, command_id, must_be_new: true, with_lock })
@@ -478,21 +595,13 @@ async fn create_bucket(
 }
 
 async fn carry_out(restore: &Restore<Host>, bytes: u64) -> anyhow::Result<RestoreCounts> {
-    let (bar, mut counts) = (progress::bar("restoring", bytes), RestoreCounts::default());
+    let mut counts = RestoreCounts::default();
     let work = async {
         while let Err(error) = restore.run(&mut counts).await {
             super::wait_out(error).await?;
         }
-        anyhow::Ok(())
+        Ok(())
     };
-    let mut work = Box::pin(work);
-    let done = loop {
-        match tokio::time::timeout(super::WATCH, &mut work).await {
-            Ok(done) => break done,
-            Err(_) => bar.set_position(restore.link.bytes()),
-        }
-    };
-    drop(work);
-    bar.finish_and_clear();
-    done.map(|()| counts)
+    super::with_progress(&restore.link, bytes, work).await?;
+    Ok(counts)
 }

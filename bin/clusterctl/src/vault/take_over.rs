@@ -1,19 +1,23 @@
 //! `vault take-over`.
 
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
 use ::vault::{SourceState, VaultState, differences, versions_behind};
 use anyhow::{Context, bail, ensure};
 use client::Cluster;
+use client::read_back::{Outcome, Selection};
 use os::Host;
 use proto::wire::change_request::Change;
-use proto::wire::{self, CopyHead, Point, SitePhase};
-use proto::{Timestamp, printable};
+use proto::wire::{self, CopyHead, Point, SitePhase, TenantTime};
+use proto::{TenantName, Timestamp, printable};
 use serde::Serialize;
 
 use super::status::PointJson;
 use crate::shared::approval::{Request, RequestJson};
 use crate::shared::arguments::parse_time;
+use crate::shared::authors::Authors;
+use crate::shared::outcome;
 use crate::shared::output::{count, exact_time, note, size, table};
 use crate::shared::question::ask;
 use crate::shared::session::Session;
@@ -23,6 +27,12 @@ pub(crate) struct Arguments {
     /// After an attack: use the points that were the newest at this time, with its zone. Default: the newest points.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     as_of: Option<Timestamp>,
+    /// After an attack on one tenant: use the points of this time for that tenant alone. May be repeated.
+    #[arg(long, value_name = "TENANT=TIME", value_parser = parse_tenant_time, conflicts_with = "is_final")]
+    tenant_as_of: Vec<(TenantName, Timestamp)>,
+    /// With --tenant-as-of: leave out only the later changes of this access key, certificate or member. May be repeated.
+    #[arg(long, value_name = "TENANT=AUTHOR", value_parser = parse_pair, requires = "tenant_as_of")]
+    leave_out: Vec<(TenantName, String)>,
     /// After an attack: leave out the access keys of the source.
     #[arg(long)]
     without_access_keys: bool,
@@ -43,7 +53,7 @@ pub(crate) struct Arguments {
     yes: bool,
 }
 
-pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
+pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let cluster = session.connect().await?;
     let vault = super::read_vault(&cluster, arguments.as_of.map_or(u64::MAX, Timestamp::as_millis)).await?;
     ensure!(
@@ -63,14 +73,16 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     );
     let Arguments { without_access_keys, is_final, freeze: freezes, .. } = *arguments;
     let take_over = wire::TakeOver { as_of_ms, without_access_keys, is_final, freezes };
-    let (mut value, text) = plan(&cluster, &vault, take_over).await?;
+    let tenants = tenant_times(&cluster, &vault, arguments).await?;
+    let (mut value, text) = plan(&cluster, take_over, &tenants).await?;
     if arguments.dry_run {
         session.format.print(&value, || text);
-        return Ok(());
+        return Ok(ExitCode::SUCCESS);
     }
     text.lines().for_each(note);
     ask(session, arguments.yes, "take over?", "add --yes")?;
-    let change = Change::TakeOver(wire::TakeOver { is_final: is_final && vault.has_guards(), ..take_over });
+    let change =
+        Change::take_over(wire::TakeOver { is_final: is_final && vault.has_guards(), ..take_over }, tenants);
     let request = Request::sign(session, &cluster.admin(), change, true).await?;
     value.request = Some(request.to_json());
     let mut text = request.to_text();
@@ -97,7 +109,70 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         }
     }
     session.format.print(&value, || text);
-    request.outcome()
+    request.outcome()?;
+    // The site serves already, so the operator can go on while this reads.
+    let mut outcome = Outcome { missing: value.skipped.unwrap_or(0), ..Outcome::default() };
+    for tenant in cluster.admin().tenants().await? {
+        outcome.read.add(
+            outcome::read_back(&cluster, Selection { tenant: tenant.name, ..Default::default() }).await?,
+        );
+    }
+    Ok(outcome::end(&outcome))
+}
+
+fn parse_pair(text: &str) -> anyhow::Result<(TenantName, String)> {
+    let (tenant, value) =
+        text.split_once('=').context("put the name of the tenant and = before the value")?;
+    Ok((tenant.parse()?, value.to_owned()))
+}
+
+fn parse_tenant_time(text: &str) -> anyhow::Result<(TenantName, Timestamp)> {
+    let (tenant, time) = parse_pair(text)?;
+    Ok((tenant, parse_time(&time).map_err(|error| anyhow::anyhow!("{error}"))?))
+}
+
+async fn tenant_times(
+    cluster: &Cluster<Host>,
+    vault: &VaultState,
+    arguments: &Arguments,
+) -> anyhow::Result<Vec<TenantTime>> {
+    ensure!(
+        arguments.tenant_as_of.is_empty() || vault.records_decisions(),
+        "--tenant-as-of needs level 5: type `clusterctl upgrade finalize`"
+    );
+    for (tenant, _) in &arguments.leave_out {
+        ensure!(
+            arguments.tenant_as_of.iter().any(|(other, _)| other == tenant),
+            "--leave-out needs the time at which the attack began: add --tenant-as-of {tenant}=TIME"
+        );
+    }
+    let mut tenants = Vec::<TenantTime>::new();
+    for (tenant, time) in &arguments.tenant_as_of {
+        let name = tenant.as_str();
+        ensure!(tenants.iter().all(|other| other.tenant != name), "tenant {tenant} has two times: give one");
+        ensure!(
+            vault.heads.keys().any(|of| of.tenant == name),
+            "the vault has no copy of tenant {tenant}: check the name"
+        );
+        let earlier = super::read_vault(cluster, time.as_millis()).await?;
+        ensure!(
+            earlier.points.keys().any(|of| of.tenant == name),
+            "tenant {tenant} has no recovery point of that time: `clusterctl --tenant {tenant} vault points BUCKET` lists them"
+        );
+        let words = arguments.leave_out.iter().filter(|(other, _)| other == tenant);
+        let words = Vec::from_iter(words.map(|(_, word)| word.clone()));
+        let mut authors = Vec::new();
+        if !words.is_empty() {
+            authors = Authors::of_vault(cluster, name).await?.called(&words)?;
+        }
+        tenants.push(TenantTime {
+            tenant: name.to_owned(),
+            as_of_ms: time.as_millis(),
+            authors,
+            prepared_ms: 0,
+        });
+    }
+    Ok(tenants)
 }
 
 async fn check_final(session: &Session, vault: &VaultState, file: &Path) -> anyhow::Result<()> {
@@ -128,17 +203,20 @@ async fn check_final(session: &Session, vault: &VaultState, file: &Path) -> anyh
 }
 
 /// The plan of a requested take-over as it is now, for the operator who approves it.
-pub(crate) async fn review(session: &Session, take_over: wire::TakeOver) -> anyhow::Result<String> {
-    let cluster = session.connect().await?;
-    let vault = super::read_vault(&cluster, take_over.as_of_ms).await?;
-    Ok(plan(&cluster, &vault, take_over).await?.1)
+pub(crate) async fn review(
+    session: &Session,
+    take_over: wire::TakeOver,
+    tenants: &[TenantTime],
+) -> anyhow::Result<String> {
+    Ok(plan(&session.connect().await?, take_over, tenants).await?.1)
 }
 
 async fn plan(
     cluster: &Cluster<Host>,
-    vault: &VaultState,
     take_over: wire::TakeOver,
+    tenants: &[TenantTime],
 ) -> anyhow::Result<(TakeOverJson, String)> {
+    let vault = &VaultState::read_by_tenant(cluster, take_over.as_of_ms, tenants).await?;
     let is_final = take_over.is_final;
     let (mut values, mut rows) = (Vec::new(), Vec::new());
     for (name, head) in vault.heads.iter().filter(|(name, _)| !name.is_audit()) {
@@ -167,7 +245,7 @@ async fn plan(
     if !is_final {
         text += " So are the buckets that the vault has never copied.\nThe vault cannot stop the source: disconnect it first.";
     }
-    let warnings = super::warnings::of_take_over(cluster, vault, take_over).await?;
+    let warnings = super::warnings::of_take_over(cluster, vault, take_over, tenants).await?;
     text.extend(warnings.iter().map(|warning| format!("\n{}", printable(warning))));
     Ok((TakeOverJson { buckets: values, warnings, request: None, versions: None, skipped: None }, text))
 }

@@ -21,6 +21,7 @@ pub(super) async fn of_take_over(
     cluster: &Cluster<Host>,
     vault: &VaultState,
     take_over: wire::TakeOver,
+    tenants: &[wire::TenantTime],
 ) -> anyhow::Result<Vec<String>> {
     let mut lines = of_site(&cluster.admin().status().await?, vault);
     match try_join(resuming_settings(cluster, vault), ended_tenants(cluster, vault)).await {
@@ -34,8 +35,31 @@ pub(super) async fn of_take_over(
     for (name, _) in vault.points.iter().filter(|(_, point)| point.missing > 0) {
         lines.push(format!("warning: the point of {name} has gaps: these keys will be absent or older, and an earlier point may have their former content"));
     }
-    let alarms = vault.alarms_ms.keys().filter(|_| !take_over.is_final);
-    lines.extend(alarms.filter_map(|tenant| super::alarm_warning(vault, tenant, take_over.as_of_ms)));
+    for own in tenants {
+        lines.push(format!("This site serves {own}."));
+        if !own.authors.is_empty() {
+            lines.push(format!(
+                "The buckets of {} get their earlier settings, and keep later tags and locks. The authors' access keys and all later ones are suspended.",
+                own.tenant
+            ));
+        }
+    }
+    for tenant in vault.alarms_ms.keys().filter(|_| !take_over.is_final) {
+        let as_of_ms =
+            tenants.iter().find(|own| own.tenant == *tenant).map_or(take_over.as_of_ms, |own| own.as_of_ms);
+        let flag = if vault.records_decisions() {
+            format!("--tenant-as-of {tenant}=")
+        } else {
+            "--as-of ".to_owned()
+        };
+        lines.extend(super::alarm_warning(vault, tenant, as_of_ms, &flag));
+    }
+    if vault.records_decisions() && tenants.is_empty() && !take_over.is_final {
+        lines.push(
+            "After an attack on one tenant, --tenant-as-of TENANT=TIME keeps the later work of all others."
+                .to_owned(),
+        );
+    }
     Ok(lines)
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::recovery::may_follow_point;
 use proto::wire;
 
 use super::plan::{End, PartPut, Version};
@@ -32,6 +33,20 @@ pub(super) struct Latest {
     pub(super) keeps_versions: bool,
     /// The marks of its older versions.
     pub(super) older_marks: Vec<String>,
+    /// From level 5 on: the time at which a recovery has made its version current, or that of the decision which it has repeated.
+    pub(super) decided_ms: Option<u64>,
+    /// From level 5 on: a vault has given the bucket all changes before this time; 0 if it has not.
+    pub(super) recovered_ms: u64,
+}
+
+impl Latest {
+    /// Whether the vault's point has had its say on the put: the point has it, has replaced it, or lacks it for good.
+    fn is_settled(&self, put_ms: u64, bytes: u64) -> bool {
+        let is_before_version =
+            self.version.is_some() && put_ms <= self.decided_ms.unwrap_or(self.changed_ms);
+        let is_before_point = put_ms < self.recovered_ms;
+        is_before_point && (is_before_version || !may_follow_point(put_ms, bytes, self.recovered_ms))
+    }
 }
 
 /// A version on the disks, together with the parts that its upload had before the backup.
@@ -77,6 +92,11 @@ impl<'a> Candidate<'a> {
 /// Whether the put began before a change at this time.
 fn is_older(put: proto::ExtentId, changed_ms: u64) -> bool {
     put.granted().as_millis() + LEASE_MS < changed_ms
+}
+
+/// Whether the put may have begun after this time.
+pub(super) fn may_begin_after(put: proto::ExtentId, time_ms: u64) -> bool {
+    !is_older(put, time_ms)
 }
 
 fn check_parts(parts: &BTreeMap<u32, PartPut>) -> Result<(), String> {
@@ -128,10 +148,14 @@ pub(super) fn decide(
     let mut puts = candidates.iter().map(|candidate| candidate.version.put);
     let salvaged = puts.find(|put| latest.mark == Some(put.to_string()));
     let replaces = latest.version.is_some();
+    let is_covered = latest.keeps_versions && salvaged.is_none() && latest.changed_ms >= restored_ms;
     let fate = |candidate: &Candidate<'_>| {
         let put = candidate.version.put;
+        let put_ms = put.granted().as_millis();
+        let follows_decision = latest.decided_ms.is_some_and(|decided_ms| put_ms > decided_ms);
         let is_superseded = match salvaged {
             Some(salvaged) => put < salvaged,
+            None if latest.decided_ms.is_some() => !follows_decision,
             None if latest.changed_ms >= restored_ms || is_older(put, latest.changed_ms) => true,
             // The object's own put may have abandoned this extent, and continued in another group.
             None => {
@@ -140,15 +164,14 @@ pub(super) fn decide(
                     Ok(false) if replaces => candidate.bytes <= latest.bytes,
                     _ => true,
                 };
-                put.granted().as_millis() <= latest.changed_ms && may_be_own
+                put_ms <= latest.changed_ms && may_be_own
             }
         };
         match &candidate.has_end {
             _ if salvaged == Some(put) => Fate::AlreadyBack,
             _ if salvaged.is_none() && latest.older_marks.contains(&put.to_string()) => Fate::AlreadyBack,
-            Ok(_) if latest.keeps_versions && salvaged.is_none() && latest.changed_ms >= restored_ms => {
-                Fate::Covered
-            }
+            _ if latest.is_settled(put_ms, candidate.bytes) => Fate::Superseded,
+            Ok(_) if is_covered && !follows_decision => Fate::Covered,
             _ if is_superseded => Fate::Superseded,
             Err(problem) => Fate::Incomplete(problem.clone()),
             Ok(_) if options.keeps_existing && replaces && salvaged.is_none() => Fate::Exists,
@@ -214,6 +237,28 @@ mod tests {
             (Latest { version: None, ..written(u64::MAX) }, &usual, [Superseded, Superseded]),
         ] {
             assert_eq!(fates(&puts, &latest, options), expected, "{latest:?}");
+        }
+    }
+
+    /// A restore has made an old content current again. The puts that it has undone stay undone, and later ones return.
+    #[test]
+    fn puts_are_ordered_by_decisions() {
+        let puts = [short(&hint("a", 10_000)), short(&hint("a", 30_000))];
+        let restored = Latest { decided_ms: Some(10_500), ..written(5000) };
+        assert_eq!(fates(&puts, &restored, &Options::default()), [Superseded, OVER]);
+        let copied = Latest { keeps_versions: true, decided_ms: Some(10_500), ..written(200_000) };
+        assert_eq!(fates(&puts, &copied, &Options::default()), [Covered, OVER]);
+    }
+
+    /// A put that the vault's later point lacks was deleted.
+    #[test]
+    fn a_point_settles_earlier_puts() {
+        let puts = [short(&hint("a", 10_000))];
+        for (recovered_ms, fate) in [(20_000, Superseded), (10_500, NEW), (5000, NEW)] {
+            assert_eq!(
+                fates(&puts, &Latest { recovered_ms, ..Latest::default() }, &Options::default()),
+                [fate]
+            );
         }
     }
 

@@ -27,7 +27,7 @@ use client::{Bucket, Cluster, Precondition};
 use env::Env;
 use futures_util::{StreamExt, stream};
 use keys::{KeyError, SealingKeyRing, TenantKeychain};
-use proto::{CommandId, DiskId, ErrorCode, ExtentId, ObjectKey, Timestamp, wire};
+use proto::{CommandId, DiskId, ErrorCode, ExtentId, Level, ObjectKey, Timestamp, wire};
 
 use crate::{Error, invalid};
 use decide::{Candidate, Latest, StoredParts, decide};
@@ -50,6 +50,8 @@ pub struct Options {
     pub filter: Filter,
     /// Only shards whose write leases began before this time are used.
     pub before: Option<Timestamp>,
+    /// For each tenant that was attacked, the time from which its puts may be the intruder's.
+    pub attacked_ms: std::collections::BTreeMap<String, u64>,
     /// Nothing is read or put.
     pub is_dry: bool,
     /// Versions whose end is unknown are taken back, too.
@@ -69,6 +71,7 @@ impl Default for Options {
         Self {
             filter: Filter::default(),
             before: None,
+            attacked_ms: Default::default(),
             is_dry: false,
             takes_open_ends: false,
             keeps_existing: false,
@@ -101,6 +104,8 @@ pub enum Fate {
     OpenEnd,
     /// Bytes of the version are missing, for this reason. Usually its put was interrupted.
     Incomplete(String),
+    /// The put is from the time of an attack, and its shards do not tell its author.
+    Suspect,
     /// The cluster has no such tenant or bucket.
     NoBucket,
     /// The version belongs to a tenant of this name that was removed.
@@ -167,6 +172,8 @@ pub struct Salvage<E: Env> {
     disks: NodeDisks<E>,
     restoration: wire::Restoration,
     owners: PresentOwners,
+    /// The cluster says when a version became current.
+    knows_decisions: bool,
     options: Options,
 }
 
@@ -184,7 +191,9 @@ impl<E: Env> Salvage<E> {
         let tenants = cluster.admin().tenants().await?.into_iter();
         let created_ms = tenants.map(|tenant| (tenant.name, tenant.created_ms)).collect();
         let owners = PresentOwners { created_ms, state_ms: restoration.state_ms };
-        Ok(Self { disks: NodeDisks::new(cluster.admin()).await?, cluster, restoration, owners, options })
+        let knows_decisions = cluster.level().await? >= Level::EXACT_RECOVERIES;
+        let disks = NodeDisks::new(cluster.admin()).await?;
+        Ok(Self { cluster, disks, restoration, owners, knows_decisions, options })
     }
 
     /// The time of the restored state, and the time until which the nodes keep the shards.
@@ -278,6 +287,12 @@ impl<E: Env> Salvage<E> {
         let fates = decide(&candidates, &latest, self.restoration.restored_ms(), &self.options);
         let (mut expected, mut all) = (latest.version, Vec::new());
         for (candidate, mut fate) in candidates.iter().zip(fates) {
+            let attacked_ms = self.options.attacked_ms.get(name.tenant.as_str());
+            if matches!(fate, Fate::TakenBack { .. })
+                && attacked_ms.is_some_and(|ms| decide::may_begin_after(candidate.version.put, *ms))
+            {
+                fate = Fate::Suspect;
+            }
             let mut keys = None;
             if matches!(fate, Fate::TakenBack { .. }) {
                 match self.keys_for(name, candidate.version).await {
@@ -355,6 +370,19 @@ impl<E: Env> Salvage<E> {
             candidates.push(Candidate::new(version, stored));
         }
         let mut latest = self.latest(bucket, key).await?;
+        if self.knows_decisions {
+            let collection = Some(wire::Collection::new(bucket.tenant().as_str(), bucket.name().as_str()));
+            let found =
+                self.cluster.ask(wire::GetDecision { collection, key: key.as_bytes().clone() }).await?;
+            latest.recovered_ms = found.recovered_ms;
+            if latest.version.is_none() && !found.is_of_recovery {
+                // If the vault's point has deleted the key, the time of that point decides on the puts.
+                let is_by_point = found.decided_ms.saturating_add(1) == found.recovered_ms;
+                latest.changed_ms = if is_by_point { 0 } else { found.decided_ms };
+            } else if found.is_of_recovery {
+                latest.decided_ms = Some(found.decided_ms);
+            }
+        }
         if latest.keeps_versions && latest.changed_ms >= self.restoration.restored_ms() {
             let list =
                 wire::ListVersions { prefix: key.as_bytes().clone(), limit: MARKS_MAX, ..Default::default() };
@@ -373,7 +401,7 @@ impl<E: Env> Salvage<E> {
                     bytes: object.info.size,
                     mark: object.info.user_metadata.get(MARK).cloned(),
                     keeps_versions: versioning == wire::Versioning::Enabled,
-                    older_marks: Vec::new(),
+                    ..Latest::default()
                 });
             }
             Err(error) => error,

@@ -5,52 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use codec::{Codec, ExtentLayout, Geometry, SlotMask};
-use env::{AlignedBuf, Env};
-use futures_util::future::join_all;
+use client::rewrite::{Occasion, Rewrite};
+use env::Env;
 use proto::text::with_causes;
-use proto::{
-    DiskId, ErrorCode, ExtentId, GroupId, NodeId, ObjectHint, ShardName, SlotIndex, StripeIndex, TenantTag,
-    wire,
-};
+use proto::{ExtentId, ObjectHint, TenantTag, wire};
 
 use super::inventory::Inventory;
 use super::plan::{ObjectName, Part};
 use super::recoded::{RecodedBytes, compare, reach, whole_stripes};
 use super::{Fate, Found, Salvage};
 use crate::{Error, invalid};
-
-/// An extent that the metadata names.
-struct Target {
-    id: ExtentId,
-    layout: ExtentLayout,
-    placement: wire::Placement,
-    codec: Codec,
-    /// The hint for its shards.
-    hint: ObjectHint,
-}
-
-impl Target {
-    /// The slots whose disks may answer. A call to any other disk would only wait for its time limit.
-    fn places(&self) -> impl Iterator<Item = (SlotIndex, &wire::Place)> {
-        (0..)
-            .map(SlotIndex)
-            .zip(&self.placement.places)
-            .filter(|(_, place)| place.health() != wire::Health::Down)
-    }
-
-    fn slots(&self) -> SlotMask {
-        self.places().map(|(slot, _)| slot).collect()
-    }
-
-    fn shard(&self, stripe: u32, slot: SlotIndex) -> ShardName {
-        ShardName { group: GroupId(self.placement.group), extent: self.id, stripe: StripeIndex(stripe), slot }
-    }
-
-    fn is_decodable(&self, slots: SlotMask) -> bool {
-        self.codec.choose(slots.iter(), SlotMask::first(self.codec.geometry().k())).is_some()
-    }
-}
 
 impl<E: Env> Salvage<E> {
     /// Rebuilds the released extents of one key, and returns a result for each of their puts.
@@ -108,118 +72,33 @@ impl<E: Env> Salvage<E> {
         let before = |offset| parts.partition_point(|part| part.in_put < offset);
         let parts = &parts[before(range.start)..before(range.end)];
         let id = ExtentId::from_wire(&extent.id).map_err(client::Error::from)?;
-        let placement = self.cluster.admin().placement(GroupId(extent.group)).await?;
-        let codec = Codec::new(Geometry::of_placement(&placement).map_err(client::Error::from)?);
         let hint = ObjectHint { origin: hint.origin.clone().filter(|_| id.is_of_recoding()), ..hint.clone() };
-        let layout = codec.geometry().extent(extent.length).map_err(client::Error::from)?;
-        let target = Target { id, layout, placement, codec, hint };
-        let present = self.present_slots(&target).await;
+        let tenant = TenantTag::of(&hint.tenant);
+        let mut target = Rewrite::new(self.cluster.admin(), extent, tenant, Occasion::Salvage).await?;
+        let present = target.present_slots().await;
         if present.iter().all(|slots| target.is_decodable(*slots)) {
             return Ok(false);
         }
-        if !target.is_decodable(target.slots()) {
+        if !target.has_places() {
             return Err(invalid(format!("too many disks of group {} are down", extent.group)));
         }
         if reach(parts, range.start) < range.end {
             return Err(invalid(format!("too few recoded shards of extent {id} were found")));
         }
-        if !self.options.is_dry {
-            self.write_extent(&target, parts, present).await?;
+        if self.options.is_dry {
+            return Ok(true);
         }
-        Ok(true)
-    }
 
-    /// The slots that have a shard, for each stripe. A disk that does not answer has none.
-    async fn present_slots(&self, target: &Target) -> Vec<SlotMask> {
-        let admin = &self.cluster.admin();
-        let stripes = target.layout.stripes();
-        let lists = Vec::from_iter(target.places().map(|(slot, place)| async move {
-            let mut after =
-                ShardName { extent: ExtentId(target.id.0.saturating_sub(1)), ..target.shard(u32::MAX, slot) };
-            let mut names = Vec::new();
-            while after < target.shard(stripes.saturating_sub(1), slot) {
-                let page = admin.list_shards(
-                    &place.address,
-                    NodeId(place.node),
-                    DiskId(place.disk),
-                    after.group,
-                    Some(after),
-                    stripes,
-                );
-                let listed = page.await.unwrap_or_default().shards.into_iter();
-                names.extend(listed.filter_map(|stat| ShardName::try_from(stat.shard?).ok()));
-                let Some(last) = names.last().filter(|last| **last > after) else { break };
-                after = *last;
-            }
-            names.retain(|name| name.extent == target.id && name.slot == slot);
-            names
-        }));
-        let mut present = vec![SlotMask::EMPTY; stripes as usize];
-        for name in join_all(lists).await.concat() {
-            if let Some(slots) = present.get_mut(name.stripe.0 as usize) {
-                slots.insert(name.slot);
-            }
-        }
-        present
-    }
-
-    /// Writes all stripes. The other slots are still written after one has failed, as long as they suffice.
-    async fn write_extent(
-        &self,
-        target: &Target,
-        parts: &[Part],
-        present: Vec<SlotMask>,
-    ) -> Result<(), Error> {
-        let mut source = RecodedBytes::new(parts, target.hint.extent_offset);
-        let mut result = Ok(());
-        let mut working = target.slots();
-        for (index, present) in (0..).zip(present) {
-            let length = target.layout.stripe_bytes(StripeIndex(index)).unwrap_or_default();
+        let mut source = RecodedBytes::new(parts, hint.extent_offset);
+        for ((index, length), present) in (0..).zip(target.stripe_lengths()).zip(present) {
             let bytes = source.take(&self.disks, length as u64).await.map_err(invalid)?;
-            let stripe = target.codec.recode(bytes, Some(&target.hint), AlignedBuf::uncleared);
-            let stripe = stripe.map_err(|error| invalid(error.to_string()))?;
-            // A node that still has its shard compares the bytes, so these nodes come first.
-            let absent = working.difference(present);
-            for slots in [working.difference(absent), absent] {
-                for (slot, error) in self.write_shards(target, index, &stripe, slots).await {
-                    working.remove(slot);
-                    if error.code() == Some(ErrorCode::ShardConflict) || !target.is_decodable(working) {
-                        return Err(error.into());
-                    }
-                    result = Err(invalid(format!(
-                        "the object is readable, but a scrub has to repair slot {slot}: {error}"
-                    )));
-                }
-            }
+            target.write_stripe(index, bytes, Some(&hint), present).await?;
         }
-        result
-    }
-
-    /// Writes some shards of a stripe, and returns the failures.
-    async fn write_shards(
-        &self,
-        target: &Target,
-        index: u32,
-        stripe: &codec::RecodedStripe,
-        slots: SlotMask,
-    ) -> Vec<(SlotIndex, client::Error)> {
-        let admin = self.cluster.admin();
-        let mut writes = Vec::new();
-        for (slot, place) in target.places().filter(|(slot, _)| slots.contains(*slot)) {
-            let write = wire::WriteShard {
-                shard: Some(target.shard(index, slot).into()),
-                disk: place.disk,
-                epoch: target.placement.epoch,
-                tenant_tag: TenantTag::of(&target.hint.tenant).0,
-                block_crc32c: stripe.checksums[usize::from(slot.0)].clone(),
-                hint: stripe.hint.clone(),
-                is_salvage: true,
-                ..Default::default()
-            };
-            let bytes = stripe.shards[usize::from(slot.0)].clone();
-            writes.push(admin.write_shard(&place.address, NodeId(place.node), write, bytes));
+        match target.slot_failure() {
+            None => Ok(true),
+            Some((slot, error)) => Err(invalid(format!(
+                "the object is readable, but a scrub has to repair slot {slot}: {error}"
+            ))),
         }
-        let results = join_all(writes).await;
-        slots.iter().zip(results).filter_map(|(slot, written)| Some((slot, written.err()?))).collect()
     }
 }

@@ -91,6 +91,7 @@ impl MetaState {
             | Change::RevokeHolder(_)
             | Change::Follow(_)
             | Change::TakeOver(_)
+            | Change::TakeOverByTenant(_)
             | Change::AcceptChanges(_)
             | Change::ForgetVault(_)
             | Change::Recode(_)
@@ -204,7 +205,10 @@ impl MetaState {
             Change::Revoke(serial) => self.revoke(tx, Serial::new(serial))?,
             Change::RevokeHolder(revoke) => self.revoke_holder(tx, revoke)?,
             Change::Follow(follow) => self.follow(tx, follow)?,
-            Change::TakeOver(take_over) => self.begin_take_over(tx, *take_over)?,
+            Change::TakeOver(take_over) => self.begin_take_over(tx, *take_over, &[])?,
+            Change::TakeOverByTenant(order) => {
+                self.begin_take_over(tx, order.take_over.unwrap_or_default(), &order.tenants)?
+            }
             Change::AcceptChanges(accept) => self.accept_changes(tx, accept)?,
             Change::ForgetVault(name) => self.forget_vault(tx, name)?,
             Change::RetireSealingKeys(retire) => keys::retire_sealing_keys(self, tx, retire)?,

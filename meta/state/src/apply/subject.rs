@@ -72,6 +72,7 @@ fn place<'a>(state: &'a MetaState, action: &'a Action) -> Option<(&'a str, &'a s
             ..
         }) => Some((tenant, bucket)),
         Action::CopyRows(wire::CopyRows { collection, .. })
+        | Action::ReturnVersions(wire::ReturnVersions { collection, .. })
         | Action::StagePiece(wire::StagePiece { collection, .. })
         | Action::MarkCopy(wire::MarkCopy { collection, .. }) => {
             collection.as_ref().map(|of| (of.tenant.as_str(), of.bucket.as_str()))
@@ -110,6 +111,7 @@ fn keys(action: &Action) -> Vec<Bytes> {
         Action::Undelete(undelete) => undelete.versions.iter().map(|version| version.key.clone()).collect(),
         Action::Expire(expire) => expire.versions.iter().map(|version| version.key.clone()).collect(),
         Action::ImportVersions(wire::ImportVersions { added, .. })
+        | Action::ReturnVersions(wire::ReturnVersions { added, .. })
         | Action::CopyRows(wire::CopyRows { added, .. }) => {
             added.iter().flat_map(|arrival| &arrival.row).map(|row| row.name().key).collect()
         }

@@ -36,6 +36,8 @@ pub(crate) struct Tx<'a> {
     pub(crate) person: String,
     /// The id of the [author](crate::tenants::authors) of the command's changes. It is 0 below level 5.
     pub(crate) author: u64,
+    /// The time of the decision that the command repeats for a recovery. It is 0 for a decision of its own, and below level 5.
+    pub(crate) decision_ms: u64,
     /// The leader has found that the command's tenant has too many deleted bytes.
     pub(crate) lacks_room: bool,
     pub(crate) tally: Tally,
@@ -88,6 +90,7 @@ impl<'a> Tx<'a> {
             access_key: String::new(),
             person: String::new(),
             author: 0,
+            decision_ms: 0,
             lacks_room: false,
             tally: Tally::default(),
             notices: Vec::new(),

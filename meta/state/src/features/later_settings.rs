@@ -4,6 +4,7 @@
 //! default retention or a policy would thus delete, lock or publish all that the tenant gets back. So whoever returns files to
 //! an earlier time first asks for the settings that were made after that time.
 
+use bytes::Bytes;
 use proto::public::Exposure;
 use proto::wire::{Bucket, DefaultRetention, ExpiryRule};
 
@@ -44,8 +45,24 @@ pub fn between(then: Option<&Bucket>, now: &Bucket) -> Vec<AppliedSetting> {
     let known = then.map(applied).unwrap_or_default();
     // The setting of a gateway has no history, and no intruder can have made it.
     let mut later = applied(&Bucket { is_open_at_gateway: false, ..now.clone() });
-    later.retain(|setting| !known.contains(setting));
+    later.retain(|setting| match setting {
+        // A later block only takes a part of the earlier public access away.
+        AppliedSetting::PublicAccess(exposure) => {
+            !then.is_some_and(|then| is_within(exposure, &then.exposure()))
+        }
+        setting => !known.contains(setting),
+    });
     later
+}
+
+/// Whether each public part of one exposure is public in the other one, too.
+fn is_within(own: &Exposure, wider: &Exposure) -> bool {
+    let has_all = |own: &[Bytes], wider: &[Bytes]| {
+        own.iter().all(|it| wider.iter().any(|prefix| it.starts_with(prefix)))
+    };
+    has_all(&own.read_prefixes, &wider.read_prefixes)
+        && has_all(&own.list_prefixes, &wider.list_prefixes)
+        && (wider.by_acl || !own.by_acl)
 }
 
 /// The applied settings that a bucket has got after this time, according to its history.
@@ -63,5 +80,23 @@ pub(crate) fn since(
     match state.bucket_state(tx, tenant, bucket)?.describe(state) {
         Some(now) => Ok(between(then.as_ref(), &now)),
         None => Ok(Vec::new()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::wire::{BucketPolicy, PublicAccess};
+
+    use super::*;
+
+    /// A stricter block is no later setting, but its removal is.
+    #[test]
+    fn only_wider_access_is_later() {
+        let policy = Some(BucketPolicy { read_prefixes: vec!["web/".into()], ..Default::default() });
+        let open = Bucket { allows_public: true, policy, ..Default::default() };
+        let public_access = Some(PublicAccess { ignores_lists: true, ..Default::default() });
+        let stricter = Bucket { public_access, ..open.clone() };
+        assert_eq!(between(Some(&open), &stricter), []);
+        assert_eq!(between(Some(&stricter), &open), [AppliedSetting::PublicAccess(open.exposure())]);
     }
 }

@@ -35,7 +35,10 @@ impl GlobalLayer {
 
 /// The size above which a command is not proposed.
 pub fn command_bytes_max(command: &wire::Command) -> usize {
-    let has_rows = matches!(command.action, Some(Action::CopyRows(_) | Action::ImportVersions(_)));
+    let has_rows = matches!(
+        command.action,
+        Some(Action::CopyRows(_) | Action::ImportVersions(_) | Action::ReturnVersions(_))
+    );
     if has_rows { COPY_BYTES_MAX } else { COMMAND_BYTES_MAX }
 }
 

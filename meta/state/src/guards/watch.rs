@@ -82,6 +82,7 @@ fn requested_effect(action: &Action) -> Option<(&str, Effect<'_>)> {
         Action::ImportVersions(import) => {
             (&import.tenant, if import.is_restore { Effect::Restores } else { Effect::Writes })
         }
+        Action::ReturnVersions(order) => (&order.collection.as_ref()?.tenant, Effect::Restores),
         Action::SetLock(set) => (&set.tenant, Effect::Locks),
         Action::SetBucket(set) if set.is_withdrawal() => (&set.tenant, Effect::Withdraws(&set.bucket)),
         Action::CreateBucket(wire::CreateBucket { tenant, bucket, .. })

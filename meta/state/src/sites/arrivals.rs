@@ -49,7 +49,7 @@ pub(super) fn check_version(row: &CopyRow) -> Result<()> {
     if is_odd_marker
         || is_odd_gap
         || object.is_latest
-        || object.modified_ms > TIME_MS_MAX
+        || object.modified_ms.max(row.decided_ms) > TIME_MS_MAX
         || !row.record.is_empty()
     {
         return Err(invalid(format!("no cluster has such a version of {}", quoted(&object.key))));
@@ -121,7 +121,9 @@ impl SiteLayer {
     ) -> Result<()> {
         match content {
             Content::Written(inline, extents) => {
-                let extents = self.add_extents(tx, bucket, key, &extents)?;
+                // A version that returns to a bucket is older than its command.
+                let version = if bucket.0 == 0 { tx.version.0 } else { row.version };
+                let extents = self.add_extents_of(tx, bucket, (key, version), &extents)?;
                 self.list_extents(tx, row, extents);
                 row.inline = inline;
             }
@@ -280,6 +282,12 @@ impl SiteLayer {
         self.check_quota(id, comes, || Ok(goes))?;
         for (content, key, found, mut row) in checked {
             self.attach(tx, id, &key, &mut row, content)?;
+            // An imported version keeps its date, and a restored one may only repeat an earlier decision.
+            tx.decision_ms = match import.is_restore {
+                true => row.decided_ms.min(now_ms),
+                false if self.records_decisions() => now_ms,
+                false => 0,
+            };
             self.place_imported(tx, id, &key, found, row, import.is_restore)?;
         }
         Ok(Outcome::Done(true))
@@ -303,7 +311,12 @@ impl SiteLayer {
                 tx,
                 bucket,
                 key,
-                &ObjectRow { modified_ms: row.modified_ms, arrived_ms: row.arrived_ms, ..marker },
+                &ObjectRow {
+                    modified_ms: row.modified_ms,
+                    arrived_ms: row.arrived_ms,
+                    decided_ms: tx.decision_ms,
+                    ..marker
+                },
             )?;
         } else if is_restore {
             self.place(tx, bucket, key, found, row)?;

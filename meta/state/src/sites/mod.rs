@@ -9,6 +9,7 @@
 //! | [`feed`] | the source keeps a digest of each bucket, and the names of the changed versions |
 //! | [`source`], [`rows`] | the queries with which a puller reads a cluster |
 //! | [`arrivals`] | the bytes of copied, imported and restored versions |
+//! | [`needs`], [`returns`] | versions return from a vault with their ids |
 //! | [`open_point`] | rows enter and leave the open point |
 //! | [`alarms`] | budgets, mass changes, conflicts and gaps |
 //! | [`drills`] | the wraps that the last drill has opened stay |
@@ -22,9 +23,11 @@ mod drills;
 pub(crate) mod feed;
 mod follow;
 pub(crate) mod keys;
+mod needs;
 mod open_point;
 pub(crate) mod points;
 mod purge;
+mod returns;
 pub(crate) mod rows;
 mod source;
 mod status;
@@ -48,6 +51,7 @@ use crate::guards::{GuardLayer, watch};
 use crate::tenants::buckets::WriteProfiles;
 
 pub use arrivals::get_staged;
+pub use needs::{get_decision, plan_return};
 pub use open_point::find_missing;
 pub use points::{get_vault, list_points};
 pub use rows::list_rows;

@@ -47,6 +47,10 @@ impl SiteLayer {
     pub(crate) fn copy_rows(&mut self, tx: &mut Tx<'_>, copy: wire::CopyRows) -> Result<Outcome> {
         let mut head = self.head(&copy.collection)?.clone();
         let of = head.collection().clone();
+        if copy.removals.len() > copy.removed.len() {
+            return Err(invalid("the command has more authors of removals than removals"));
+        }
+        let removals = copy.removals.clone();
         let (changes, cost) = self.check_changes(tx, &of, copy)?;
         let mut highest = self.vault().highest_version;
         for Replacement { key, mut old, mut new, content } in changes {
@@ -58,8 +62,11 @@ impl SiteLayer {
             if let Some(new) = new.as_ref().filter(|_| self.has_vault_guards()) {
                 self.watch_arrival(tx, &head, &key, old.as_ref(), new)?;
             }
-            if let Some(old) = old {
+            if let Some(mut old) = old {
                 self.watch_departure(tx, &of, &key, &old, new.as_ref());
+                if new.is_none() && self.records_decisions() {
+                    note_removal(tx, &key, &mut old, &removals);
+                }
                 if is_open(&old) {
                     self.leave(tx, &mut head, &key, old)?;
                 } else {
@@ -126,10 +133,15 @@ impl SiteLayer {
     }
 
     fn check_row(&self, of: &Collection, row: &CopyRow) -> Result<()> {
-        let wire::Object { key, version, .. } = row.object();
         if row.is_record() || !of.is_bucket() {
             return check_record(of, row, self.level());
         }
+        self.check_numbered_version(row)
+    }
+
+    /// Checks a version that keeps its number.
+    pub(super) fn check_numbered_version(&self, row: &CopyRow) -> Result<()> {
+        let wire::Object { key, version, .. } = row.object();
         if *version > self.totals.cluster_time_ms.saturating_add(DAY_MS).saturating_mul(VERSIONS_PER_MS_MAX) {
             return Err(invalid(format!(
                 "the number of version {version} of {} belongs to a time more than a day ahead: check the clocks of both sites",
@@ -160,25 +172,35 @@ impl SiteLayer {
             tx.delete(t::COPIES, keys::copy(of, &name));
             return self.discard(tx, &row).map(drop);
         }
-        let locked_until_ms = row.stay.unwrap_or_default().locked_until_ms.max(self.honoured_lock_ms(&row));
-        row.stay = Some(Stay { arrived: name.point, left: open, locked_until_ms });
+        let stay = row.stay.unwrap_or_default();
+        let locked_until_ms = stay.locked_until_ms.max(self.honoured_lock_ms(&row));
+        row.stay = Some(Stay { left: open, locked_until_ms, ..stay });
         tx.put(t::COPIES, keys::copy(of, &name), &row);
         tx.put_bytes(t::DEPARTURES, keys::departure(of, Queue::Point, open, &name), Bytes::new());
         Ok(())
     }
 }
 
+/// Keeps the author of a removal, so that a recovery can leave it out.
+fn note_removal(tx: &Tx<'_>, key: &Bytes, row: &mut ObjectRow, removals: &[wire::Removal]) {
+    let is_of_row = |name: &wire::RowName| name.key == *key && name.version == row.version;
+    let known = removals.iter().find(|removal| removal.name.as_ref().is_some_and(is_of_row));
+    let stay = row.stay.get_or_insert_default();
+    stay.left_by = known.map_or(0, |removal| removal.author);
+    stay.left_ms = known.map_or(tx.now.as_millis(), |removal| removal.time_ms);
+}
+
 /// Adds a row with its bytes to the open point, which has no row of this name.
 pub(super) fn enter(tx: &mut Tx<'_>, head: &mut CopyHead, key: &Bytes, locked_until_ms: u64, row: ObjectRow) {
     head.open.get_or_insert_default().insert(&to_copy(key, &row));
     head.missing += u64::from(row.is_missing);
-    let stay = Some(Stay { arrived: head.open_point(), left: 0, locked_until_ms });
+    let stay = Some(Stay { arrived: head.open_point(), locked_until_ms, ..Default::default() });
     let row = ObjectRow { stay, replaced_ms: 0, ..row };
     tx.put(t::COPIES, keys::copy(head.collection(), &name_of(key, &row)), &row);
 }
 
 /// Checks a record as the command that sets it would, so that a take-over can rely on it.
-fn check_record(of: &Collection, row: &CopyRow, level: Level) -> Result<()> {
+pub(super) fn check_record(of: &Collection, row: &CopyRow, level: Level) -> Result<()> {
     let key = &row.object().key;
     let (has_guards, has_authors) = (level >= Level::VAULT_GUARDS, level >= Level::AUTHORS);
     if of.is_audit() {
@@ -196,7 +218,9 @@ fn check_record(of: &Collection, row: &CopyRow, level: Level) -> Result<()> {
         crate::tenants::rules::check_expiry_rules(&settings.expiry)?;
     } else if key.is_empty() {
         let limit = parse::<wire::TenantRecord>(row, |it| {
-            has_valid_keys(&of.tenant, it) && (has_guards || !tells_of_removal(it))
+            let is_known =
+                (has_guards || !tells_of_removal(it)) && (has_authors || it.advised_undo.is_none());
+            has_valid_keys(&of.tenant, it) && is_known
         })?
         .rate_limit;
         changed_rate_limit(Default::default(), limit.unwrap_or_default())?;

@@ -8,7 +8,6 @@ use proto::digest::Digest;
 use proto::limits::{COPIES_MAX, KEY_BYTES_MAX, LIST_PAGE_MAX, TROUBLE_BYTES_MAX};
 use proto::wire::{self, Collection, CopyHead, Point};
 use proto::{ClusterId, ErrorCode, TenantName, Timestamp, printable};
-use wire::change_request::Change;
 use wire::outcome::Outcome;
 
 use super::keys;
@@ -36,14 +35,16 @@ pub(super) fn complete(tx: &mut Tx<'_>, head: &mut CopyHead, time_ms: Option<u64
         summary,
         is_unproven: time_ms.is_none(),
         missing: head.missing,
+        source_ms: 0,
     });
-    confirm(tx, head, time_ms.unwrap_or(0));
+    confirm(tx, head, time_ms.unwrap_or(0), 0);
 }
 
 /// Records that the source still had the rows of the newest point at a later time.
-fn confirm(tx: &mut Tx<'_>, head: &mut CopyHead, time_ms: u64) {
+fn confirm(tx: &mut Tx<'_>, head: &mut CopyHead, time_ms: u64, source_ms: u64) {
     if let (Some(of), Some(newest)) = (&head.collection, &mut head.newest) {
         newest.time_ms = newest.time_ms.max(time_ms).min(tx.now.as_millis());
+        newest.source_ms = newest.source_ms.max(source_ms);
         tx.put(t::POINTS, keys::point(of, newest.number), newest);
     }
     head.lag = None;
@@ -95,9 +96,8 @@ impl SiteLayer {
             }
             if head.has_changes() || head.recovery_point().is_none() {
                 complete(tx, &mut head, Some(completion.time_ms));
-            } else {
-                confirm(tx, &mut head, completion.time_ms);
             }
+            confirm(tx, &mut head, completion.time_ms, completion.source_ms);
         }
         self.put_head(tx, CopyHead { bookmark: mark.bookmark, ..head });
         Ok(Outcome::Done(true))
@@ -130,7 +130,7 @@ impl SiteLayer {
             .map(|point| Digest::from_wire(&point.summary().digest));
         if note.time_ms != 0 && digests.sum::<Digest>() == Digest::from_wire(&note.unchanged_digest) {
             for mut head in unchanged {
-                confirm(tx, &mut head, note.time_ms);
+                confirm(tx, &mut head, note.time_ms, note.source_ms);
                 self.put_head(tx, head);
             }
         }
@@ -139,7 +139,7 @@ impl SiteLayer {
         }
         let frozen = BTreeSet::from_iter(&pull.frozen);
         if self.vault().pull.iter().flat_map(|last| &last.frozen).any(|tenant| !frozen.contains(tenant)) {
-            self.reject_requests(tx, |_, change| matches!(change, Change::TakeOver(it) if it.is_final));
+            self.reject_requests(tx, |_, change| change.as_take_over().is_some_and(|(it, _)| it.is_final));
         }
         let (now_ms, pull) = (tx.now.as_millis(), wire::PullState { trouble: cut(&pull.trouble), ..pull });
         self.change_vault(tx, |vault| (vault.pulled_ms, vault.pull) = (now_ms, Some(pull)));

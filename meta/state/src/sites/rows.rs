@@ -32,6 +32,8 @@ pub(crate) fn to_copy(key: &Bytes, row: &ObjectRow) -> CopyRow {
         point: row.stay.unwrap_or_default().arrived,
         is_missing: row.is_missing,
         author: row.author,
+        decided_ms: row.decided_ms,
+        stay: None,
     }
 }
 
@@ -64,6 +66,7 @@ pub(super) fn from_copy(row: &CopyRow) -> ObjectRow {
         inline,
         is_missing: row.is_missing,
         author: row.author,
+        decided_ms: row.decided_ms,
         ..Default::default()
     }
 }
@@ -179,10 +182,15 @@ pub fn list_rows(state: &SiteLayer, kv: &dyn KvRead, list: &wire::ListRows) -> R
     for (key, row) in found {
         let is_wanted = if list.lost_locks {
             is_lost_lock(state, kv, of, &name_of(&key, &row), &row)?
+        } else if list.with_history {
+            row.stay.unwrap_or_default().arrived <= list.point
         } else {
             row.stay.unwrap_or_default().includes(list.point)
         };
-        rows.extend(is_wanted.then(|| to_copy(&key, &row)));
+        if is_wanted {
+            let stay = if list.with_history { row.stay } else { None };
+            rows.push(CopyRow { stay, ..to_copy(&key, &row) });
+        }
     }
     Ok(wire::ListRowsReply { rows, next })
 }

@@ -17,6 +17,7 @@ use crate::guards::audit::list_audit;
 use crate::sites::SiteLayer;
 use crate::tenants::authors;
 use crate::versions::older::numbered_version;
+use crate::versions::past::departure_ms;
 
 /// Most changes on one page. A point is complete when one page reaches the end of the feed, so pages are long.
 const CHANGES_MAX: usize = 8192;
@@ -74,6 +75,7 @@ impl SiteLayer {
             rate_limit,
             limit,
             alarm_percent,
+            advised_undo: self.ledger(&of.tenant).and_then(wire::Ledger::advised_undo),
             ..self.record_of_keys(&of.tenant)
         };
         let keys = self.access_key_rows().values().filter(|key| key.tenant == of.tenant).map(|key| {
@@ -175,6 +177,7 @@ pub fn read_changes(
         position: end,
         state: Some(present),
         lineage: state.lineage(),
+        source_ms: if state.records_decisions() { state.cluster_time().as_millis() } else { 0 },
         ..Default::default()
     };
     if of.is_audit() {
@@ -207,10 +210,13 @@ pub fn read_changes(
         if seen.insert(name.clone()) {
             let found = numbered_version(kv, BucketId(bucket.id), &name.key, name.version)?
                 .map(|row| to_copy(&name.key, &row));
-            bytes += found.as_ref().map_or(name.encoded_len(), Message::encoded_len);
+            bytes += found.as_ref().map_or(2 * name.encoded_len(), Message::encoded_len);
             match found {
                 Some(row) => reply.rows.push(row),
-                None => reply.removed.push(name),
+                None => {
+                    reply.removals.extend(removal_of(kv, of, &name)?);
+                    reply.removed.push(name);
+                }
             }
         }
         if bytes >= PAGE_BYTES {
@@ -218,4 +224,15 @@ pub fn read_changes(
         }
     }
     Ok(reply)
+}
+
+/// The author of a version's removal is known during its grace period, from level 5 on.
+fn removal_of(kv: &dyn KvRead, of: &Collection, name: &wire::RowName) -> Result<Option<wire::Removal>> {
+    let place = t::deleted_key(&of.tenant, &of.bucket, &name.key, name.version);
+    let deleted = row::<wire::ObjectRow>(kv, t::DELETED, &place)?.filter(|row| row.deleted_by != 0);
+    Ok(deleted.map(|row| wire::Removal {
+        name: Some(name.clone()),
+        author: row.deleted_by,
+        time_ms: departure_ms(&row),
+    }))
 }

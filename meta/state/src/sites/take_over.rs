@@ -3,18 +3,20 @@
 //! Each copy ends with an empty point, so the history expires after its usual retention. The rows of a point may contradict each
 //! other if the source was hostile. Such rows are adjusted and never refused, since a take-over cannot be undone halfway.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
 use env::KvRead;
-use proto::limits::{NULL_VERSION, VERSIONS_PER_MS_MAX};
-use proto::wire::{self, Collection, CopyHead, ObjectRow, SitePhase, Versioning, Walk};
-use proto::{BucketId, ErrorCode, Timestamp};
+use proto::limits::{NULL_VERSION, SUSPECTS_MAX, VERSIONS_PER_MS_MAX};
+use proto::recovery::Sifted;
+use proto::wire::{self, Collection, CopyHead, ObjectRow, SitePhase, TenantTime, Versioning, Walk};
+use proto::{BucketId, ErrorCode, TenantName, Timestamp};
 
 use super::keys;
 use super::points::{complete, point_as_of};
 use super::rows::{copies, from_copy, has_same_content, name_of, to_copy};
-use crate::db::error::{Result, refuse};
+use crate::db::error::{Result, invalid, refuse};
 use crate::db::tables as t;
 use crate::db::tx::{Tx, decode};
 use crate::guards::audit::Act;
@@ -25,18 +27,29 @@ use crate::versions::older::find_version;
 /// New versions begin this far above the highest copied one, for a source whose numbers are ahead of the vault's clock.
 const VERSIONS_UNSEEN: u64 = 1 << 28;
 
+/// The points that one collection gets. Each is `None` if the collection did not exist yet.
+struct Choice {
+    versions: Option<u64>,
+    /// The point of its settings and access keys.
+    records: Option<u64>,
+    /// The changes that are left out.
+    without: Option<TenantTime>,
+}
+
 impl SiteLayer {
-    pub(crate) fn begin_take_over(&mut self, tx: &mut Tx<'_>, take_over: wire::TakeOver) -> Result<()> {
+    pub(crate) fn begin_take_over(
+        &mut self,
+        tx: &mut Tx<'_>,
+        take_over: wire::TakeOver,
+        tenants: &[TenantTime],
+    ) -> Result<()> {
         self.following()?;
-        let versions_total = self.versions_as_of(&tx.view(), take_over.as_of_ms)?;
+        self.check_tenant_times(take_over, tenants)?;
+        let versions_total = self.versions_as_of(&tx.view(), take_over.as_of_ms, tenants)?;
         if take_over.is_final {
             self.check_nothing_later(take_over.as_of_ms)?;
         }
-        // The source has given numbers to puts that never arrived. All of them are below the number that follows from the time.
-        let by_time = tx.now.as_millis().saturating_mul(VERSIONS_PER_MS_MAX);
-        let first =
-            by_time.max(self.vault().highest_version.saturating_add(VERSIONS_UNSEEN)).max(tx.version.0);
-        self.totals.version_base = self.totals.version_base.saturating_add(first - tx.version.0);
+        let first = self.number_versions_above(tx, self.vault().highest_version);
         self.begin_phase(tx, SitePhase::TakingOver);
         self.begin_taking_keys(tx);
         let walk =
@@ -44,7 +57,39 @@ impl SiteLayer {
         self.change_vault(tx, |vault| {
             (vault.take_over, vault.walk, vault.highest_version, vault.pull) =
                 (Some(take_over), Some(walk), first, None);
+            vault.tenant_times = tenants.to_vec();
         });
+        Ok(())
+    }
+
+    /// Lets all further versions get higher numbers than those of another cluster. Returns the number below the first of them.
+    pub(super) fn number_versions_above(&mut self, tx: &Tx<'_>, highest: u64) -> u64 {
+        // The source has given numbers to puts that never arrived. All of them are below the number that follows from the time.
+        let by_time = tx.now.as_millis().saturating_mul(VERSIONS_PER_MS_MAX);
+        let first = by_time.max(highest.saturating_add(VERSIONS_UNSEEN)).max(tx.version.0);
+        self.totals.version_base = self.totals.version_base.saturating_add(first - tx.version.0);
+        first
+    }
+
+    fn check_tenant_times(&self, take_over: wire::TakeOver, tenants: &[TenantTime]) -> Result<()> {
+        let mut names = BTreeSet::new();
+        for TenantTime { tenant, authors, .. } in tenants {
+            tenant.parse::<TenantName>()?;
+            if self.heads_of(tenant).next().is_none() {
+                return Err(refuse(
+                    ErrorCode::NoSuchTenant,
+                    format!("the vault has no copy of tenant {tenant}"),
+                ));
+            }
+            if !names.insert(tenant) || authors.len() > SUSPECTS_MAX {
+                return Err(invalid(format!(
+                    "tenant {tenant} has one time, and at most {SUSPECTS_MAX} authors"
+                )));
+            }
+        }
+        if take_over.is_final && !tenants.is_empty() {
+            return Err(invalid("a final take-over loses nothing, so no tenant has a time of its own"));
+        }
         Ok(())
     }
 
@@ -72,9 +117,13 @@ impl SiteLayer {
         })
     }
 
-    fn versions_as_of(&self, kv: &dyn KvRead, as_of_ms: u64) -> Result<u64> {
-        let (time, mut versions) = (Timestamp::from_millis(as_of_ms), None::<u64>);
+    fn versions_as_of(&self, kv: &dyn KvRead, common_ms: u64, tenants: &[TenantTime]) -> Result<u64> {
+        let mut versions = None::<u64>;
         for head in self.sites.heads.values().filter(|head| !head.collection().is_audit()) {
+            let own = tenants.iter().find(|it| it.tenant == head.collection().tenant);
+            // A recovery that leaves changes out needs the rows from before them.
+            let as_of_ms = own.map_or(common_ms, |own| own.as_of_ms);
+            let time = Timestamp::from_millis(as_of_ms);
             match point_as_of(kv, head, as_of_ms)? {
                 Some(point) => {
                     versions = Some(versions.unwrap_or(0).saturating_add(point.summary().versions))
@@ -89,7 +138,13 @@ impl SiteLayer {
                 }
             }
         }
+        if tenants.iter().any(|own| !own.authors.is_empty()) {
+            // The authors' tenants get later points, which may have more versions.
+            let newest = self.sites.heads.values().flat_map(CopyHead::recovery_point);
+            versions = Some(newest.map(|point| point.summary().versions).fold(0, u64::saturating_add));
+        }
         versions.ok_or_else(|| {
+            let time = Timestamp::from_millis(common_ms);
             refuse(ErrorCode::PreconditionFailed, format!("the vault had no recovery point at {time}"))
         })
     }
@@ -116,19 +171,18 @@ impl SiteLayer {
         if walk.after.is_none() && head.has_changes() {
             complete(tx, &mut head, None);
         }
-        let point = point_as_of(&tx.view(), &head, self.vault().take_over.unwrap_or_default().as_of_ms)?;
+        let choice = self.choose_points(&tx.view(), &head)?;
         let rows;
         (rows, walk.after) = copies(&tx.view(), &of, walk.after.as_ref(), rows_max)?;
         for (key, mut row) in rows {
             let stay = row.stay.unwrap_or_default();
             if !of.is_bucket() && key.is_empty() {
-                self.install_keys(tx, &of.tenant, &row, point.as_ref().map_or(0, |point| point.number))?;
+                self.install_keys(tx, &of.tenant, &row, choice.records.unwrap_or(0))?;
             }
-            match point.as_ref().filter(|point| stay.includes(point.number)) {
-                Some(_) if row.version == 0 => self.install_record(tx, &of, &key, row.inline.clone())?,
-                Some(_) if row.is_missing => walk.versions_skipped += 1,
-                Some(_) => self.install_version(tx, &of, &key, &mut row, &mut walk)?,
-                None => {}
+            if row.version != 0 {
+                self.take_version(tx, &of, &choice, (&key, &mut row), &mut walk)?;
+            } else if choice.records.is_some_and(|point| stay.includes(point)) {
+                self.install_record(tx, &of, &key, row.inline.clone())?;
             }
             if stay.left == 0 {
                 self.leave(tx, &mut head, &key, row)?;
@@ -140,10 +194,58 @@ impl SiteLayer {
                 self.end_served_tenant(tx, &of.tenant)?;
             }
             (walk.collection, walk.newer_key) = (self.copy_after(of), Bytes::new());
+            walk.sieve = None;
         }
         self.put_head(tx, CopyHead { bookmark: None, ..head });
         self.change_vault(tx, |vault| vault.walk = Some(walk));
         Ok(())
+    }
+
+    fn time_of(&self, tenant: &str) -> Option<&TenantTime> {
+        self.vault().tenant_times.iter().find(|it| it.tenant == tenant)
+    }
+
+    fn choose_points(&self, kv: &dyn KvRead, head: &CopyHead) -> Result<Choice> {
+        let common_ms = self.vault().take_over.unwrap_or_default().as_of_ms;
+        let own = self.time_of(&head.collection().tenant);
+        let point = point_as_of(kv, head, own.map_or(common_ms, |own| own.points_ms(common_ms)))?;
+        let versions = point.map(|point| point.number);
+        let mut choice = Choice { versions, records: versions, without: None };
+        if let Some(own) = own.filter(|own| !own.authors.is_empty() && head.collection().is_bucket()) {
+            let earlier = point_as_of(kv, head, own.settings_ms())?.filter(|point| !point.is_empty());
+            choice.records = earlier.map(|point| point.number).or(versions);
+            choice.without = Some(own.clone());
+        }
+        Ok(choice)
+    }
+
+    /// Installs a row of any point, if the tenant gets it.
+    fn take_version(
+        &mut self,
+        tx: &mut Tx<'_>,
+        of: &Collection,
+        choice: &Choice,
+        (key, copy): (&Bytes, &mut ObjectRow),
+        walk: &mut Walk,
+    ) -> Result<()> {
+        let Some(point) = choice.versions else { return Ok(()) };
+        let fate = match &choice.without {
+            Some(without) => {
+                let row = wire::CopyRow { stay: copy.stay, ..to_copy(key, copy) };
+                walk.sieve.get_or_insert_default().sift(&row, point, without)
+            }
+            None if copy.stay.unwrap_or_default().includes(point) => Sifted::Kept,
+            None => Sifted::Absent,
+        };
+        match fate {
+            Sifted::Absent => Ok(()),
+            _ if copy.is_missing => {
+                walk.versions_skipped += 1;
+                Ok(())
+            }
+            Sifted::Kept => self.install_version(tx, of, copy.decided_ms, (key, copy), walk),
+            Sifted::Revived => self.install_version(tx, of, tx.now.as_millis(), (key, copy), walk),
+        }
     }
 
     fn install_tenant(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
@@ -206,6 +308,7 @@ impl SiteLayer {
                 keys: _,
                 sealing: _,
                 is_removed: _,
+                advised_undo: _,
             } = decode(t::COPIES, record)?;
             let row = wire::TenantRow { created_ms, quota, rate_limit, ..self.tenant(&of.tenant)?.clone() };
             self.put_tenant_row(tx, row);
@@ -216,7 +319,10 @@ impl SiteLayer {
             let author: wire::Author = decode(t::COPIES, record)?;
             tx.put(t::AUTHORS, t::author_key(&of.tenant, author.id()), &author);
         } else if !self.vault().take_over.unwrap_or_default().without_access_keys {
-            let key: wire::AccessKey = decode(t::COPIES, record)?;
+            let mut key: wire::AccessKey = decode(t::COPIES, record)?;
+            if self.time_of(&of.tenant).is_some_and(|own| own.distrusts(&key.id, key.created_ms)) {
+                key.suspended_ms = tx.now.as_millis();
+            }
             // The points of two tenants may be of different times, between which an id was used again.
             if self.access_key_rows().get(&key.id).is_none_or(|other| other.created_ms < key.created_ms) {
                 self.put_access_key(tx, key);
@@ -230,11 +336,12 @@ impl SiteLayer {
         &mut self,
         tx: &mut Tx<'_>,
         of: &Collection,
-        key: &Bytes,
-        copy: &mut ObjectRow,
+        decided_ms: u64,
+        (key, copy): (&Bytes, &mut ObjectRow),
         walk: &mut Walk,
     ) -> Result<()> {
-        let (bucket, mut row) = (self.install_bucket(tx, of)?, from_copy(&to_copy(key, copy)));
+        let bucket = self.install_bucket(tx, of)?;
+        let mut row = ObjectRow { decided_ms, ..from_copy(&to_copy(key, copy)) };
         let is_older = walk.newer_key == *key;
         if is_older {
             row.named |= find_version(&tx.view(), bucket, key, NULL_VERSION)?.is_some();

@@ -205,6 +205,7 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             ContinueRestore => message!(ContinueRestore, task: task),
             CopyRows => message!(CopyRows, command_id: id, collection: wire::Collection::new("t", "b"), removed: [message!(RowName, key: key, version: version)]),
             ImportVersions => aimed!(ImportVersions, added: [message!(Arrival, row: wire::CopyRow::from(message!(Object, key: key, is_marker: true)))]),
+            ReturnVersions => message!(ReturnVersions, command_id: id, collection: wire::Collection::new("t", "b"), removed: [message!(Surplus, name: message!(RowName, key: key, version: version))]),
             StagePiece => message!(StagePiece, command_id: id, collection: wire::Collection::new("t", "b"), id: vec![1; 32]),
             MarkCopy => message!(MarkCopy, command_id: id, collection: wire::Collection::new("t", "b")),
             NotePull => message!(NotePull, command_id: id),

@@ -27,6 +27,7 @@ mod queries;
 mod rechecks;
 mod recode;
 mod restores;
+mod returns;
 mod revocations;
 mod sites;
 mod undo;

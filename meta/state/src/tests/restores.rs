@@ -67,6 +67,7 @@ impl Cluster {
             let copies = if self.state.has_authors() { planned.copies } else { 0 };
             let expected = wire::RestoreCounts {
                 copies,
+                existed: None,
                 losses_left: 0,
                 own_work: 0,
                 unknown_changes: 0,

@@ -169,13 +169,24 @@ impl VersionLayer {
         key: &Bytes,
         extents: &[NewExtent],
     ) -> Result<Vec<wire::ExtentRef>> {
+        self.add_extents_of(tx, bucket, (key, tx.version.0), extents)
+    }
+
+    /// Adds the extents of the version with this key and number.
+    pub(crate) fn add_extents_of(
+        &mut self,
+        tx: &mut Tx<'_>,
+        bucket: BucketId,
+        (key, version): (&Bytes, u64),
+        extents: &[NewExtent],
+    ) -> Result<Vec<wire::ExtentRef>> {
         for &NewExtent { id, group, length, missing } in extents {
             let row = wire::ExtentRow {
                 length,
                 missing,
                 bucket: bucket.0,
                 key: key.clone(),
-                version: tx.version.0,
+                version,
                 payer: tx.payer,
             };
             self.insert_extent(tx, group, id, row)?;

@@ -6,12 +6,13 @@
 use bytes::Bytes;
 use env::StorageError;
 use proto::prost::Message;
-use proto::{BucketId, TaskId, wire};
+use proto::{BucketId, GroupId, TaskId, wire};
 
 use super::lock::Released;
 use crate::db::error::{Result, corrupt};
 use crate::db::tables as t;
 use crate::db::tx::Tx;
+use crate::map::extents::extent_id;
 use crate::versions::VersionLayer;
 
 /// The space of a row and of its place in a queue, besides the key and the content.
@@ -58,7 +59,13 @@ impl VersionLayer {
             }
         }
         let left_ms = self.bucket_left_ms(bucket).unwrap_or(0);
-        let row = wire::ObjectRow { deleted_ms, left_ms, deleted_by: tx.author, ..row.clone() };
+        let row = wire::ObjectRow {
+            deleted_ms,
+            left_ms,
+            deleted_by: tx.author,
+            decided_ms: tx.decision_ms,
+            ..row.clone()
+        };
         if self.has_ledgers() {
             self.enqueue_deleted(tx, &key, &row);
         } else {
@@ -101,6 +108,30 @@ impl VersionLayer {
             ledger.deleted_bytes = ledger.deleted_bytes.saturating_sub(row.size);
         });
         self.remove_deleted_row(tx, key, row);
+    }
+
+    /// Takes a deleted version out of its grace period, and returns its row. The caller inserts it into the bucket.
+    pub(crate) fn revive(
+        &mut self,
+        tx: &mut Tx<'_>,
+        bucket: BucketId,
+        key: &[u8],
+        row: &wire::ObjectRow,
+    ) -> Result<wire::ObjectRow> {
+        let place = self.deleted_key(bucket, key, row.version)?;
+        self.take_deleted(tx, &t::tenant_of(&place), place, row);
+        self.remember_version(tx, bucket, key, row)?;
+        // The row of an extent names the bucket of its object, and a bucket that was made anew has another id.
+        for (extent, _) in self.with_successors(&tx.view(), row.extents.clone())? {
+            let key = t::extent_key(GroupId(extent.group), extent_id(&extent)?);
+            if let Some(row) =
+                tx.row::<wire::ExtentRow>(t::EXTENTS, &key)?.filter(|row| row.bucket != bucket.0)
+            {
+                tx.put(t::EXTENTS, key, &wire::ExtentRow { bucket: bucket.0, ..row });
+            }
+        }
+        let decided_ms = self.decided_again_ms(tx);
+        Ok(wire::ObjectRow { deleted_ms: 0, left_ms: 0, deleted_by: 0, decided_ms, ..row.clone() })
     }
 
     pub(crate) fn remove_deleted_row(&mut self, tx: &mut Tx<'_>, key: Bytes, row: &wire::ObjectRow) {

@@ -57,6 +57,8 @@ pub(crate) struct Alteration {
     pub(crate) after: Properties,
     /// For a return: the time and the author of the deletion.
     pub(crate) deletion: Option<(u64, u64)>,
+    /// A recovery has only repeated an earlier decision.
+    pub(crate) is_repeated: bool,
 }
 
 /// The newest changes of a version after a time, the newest first. `subject` is its name in the history.
@@ -78,6 +80,7 @@ pub(crate) fn alterations(
             author: earlier.author,
             after: std::mem::replace(&mut after, before.clone()),
             before,
+            is_repeated: earlier.is_repeated,
             deletion: (earlier.deleted_ms != 0).then_some((earlier.deleted_ms, earlier.deleted_by)),
         });
     }
@@ -216,6 +219,7 @@ impl VersionLayer {
                 deleted_ms: super::past::departure_ms(before),
                 author: tx.author,
                 deleted_by: before.deleted_by,
+                is_repeated: tx.decision_ms != 0,
                 ..Default::default()
             },
         )

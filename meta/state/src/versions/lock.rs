@@ -38,6 +38,27 @@ impl VersionLayer {
         self.release(row, false).map_err(|error| Invariant::LockedBucket.broken(error).into())
     }
 
+    /// The earlier lock of a version, but with those parts of its present lock that a recovery may not weaken.
+    pub(crate) fn restored_lock(
+        &self,
+        then: Option<wire::Lock>,
+        now: wire::Lock,
+        unlocks: bool,
+    ) -> Option<wire::Lock> {
+        let mut lock = then.unwrap_or_default();
+        let earlier = lock.retention.unwrap_or_default();
+        if let Some(present) = now.retention_at(self.retention_time())
+            && (earlier.mode < present.mode || earlier.until_ms < present.until_ms)
+            && (present.mode() == LockMode::Compliance || !unlocks)
+        {
+            lock.retention = Some(present);
+        }
+        if now.hold() == Hold::SetByOperator || now.is_held() && !lock.is_held() && !unlocks {
+            lock.hold = now.hold;
+        }
+        (then.is_some() || lock != wire::Lock::default()).then_some(lock)
+    }
+
     /// Refuses to delete a whole bucket that may have locked versions.
     pub(crate) fn check_unlocked(&self, bucket: &wire::BucketRow) -> Result<()> {
         let Some(lock) = bucket.lock.filter(|_| bucket.objects > 0 || bucket.older_versions > 0) else {

@@ -20,7 +20,7 @@ use crate::globals::bounds::work_of;
 use crate::tenants::quota::Usage;
 use crate::tenants::rules;
 use crate::versions::lock::Released;
-use crate::versions::{ObjectEntry, VersionLayer, no_such_object};
+use crate::versions::{ObjectEntry, VersionLayer, describe, no_such_object};
 
 impl VersionLayer {
     /// Puts a new object under a key, with the default retention of its bucket.
@@ -36,6 +36,9 @@ impl VersionLayer {
         let is_salvage = self.level() >= proto::Level::HISTORIES
             && new.user_metadata.contains_key(wire::Object::SALVAGE_MARK)
             && tx.caller.as_ref().is_some_and(wire::Holder::is_operator);
+        if is_salvage && self.records_decisions() && tx.decision_ms == 0 {
+            tx.decision_ms = describe(&Bytes::new(), &new).written_ms();
+        }
         let known = tx.tally.losses.len();
         let reply = self.place_as_it_is(tx, bucket, key, found, new)?;
         // The version that a salvage replaces was replaced once before, so it is no new loss.
@@ -57,6 +60,7 @@ impl VersionLayer {
         let versioning = self.versioning(bucket);
         new.named = versioning == Versioning::Enabled;
         new.author = tx.author;
+        new.decided_ms = if tx.decision_ms == new.modified_ms { 0 } else { tx.decision_ms };
         tx.tally.bucket = Some(bucket);
         tx.tally.new_keys += u64::from(found.row.is_none());
         let known = tx.tally.losses.len();
@@ -167,10 +171,11 @@ impl VersionLayer {
                 self.count_object(tx, bucket, Some(latest.size), None)?;
                 tx.delete(t::OBJECTS, found.table_key);
                 reply.existed = true;
-                self.promote(tx, bucket, key)?;
+                self.promote(tx, bucket, key, latest.version)?;
             }
             latest => {
                 let older = older_version(&tx.view(), bucket, key, version)?;
+                let removed = older.as_ref().map_or(0, |older| older.version);
                 if let Some(older) = older {
                     tx.work += work_of(&older);
                     reply.existed = true;
@@ -180,7 +185,7 @@ impl VersionLayer {
                     tx.note_gap(t::VERSIONS, &t::versions_of(bucket, key).from(&place))?;
                 }
                 if latest.is_none() {
-                    self.promote(tx, bucket, key)?;
+                    self.promote(tx, bucket, key, removed)?;
                 }
             }
         }
@@ -249,15 +254,21 @@ impl VersionLayer {
     }
 
     /// Restores the invariant after a deletion: the newest remaining version moves to `objects`, unless it is a marker.
-    fn promote(&mut self, tx: &mut Tx<'_>, bucket: BucketId, key: &[u8]) -> Result<()> {
+    fn promote(&mut self, tx: &mut Tx<'_>, bucket: BucketId, key: &[u8], removed: u64) -> Result<()> {
         if self.bucket_rows().get(&bucket).is_some_and(|row| row.older_versions == 0) {
             return Ok(());
         }
-        let newest = newest_older(&tx.view(), bucket, key)?;
-        let Some(row) = newest.filter(|row| !row.is_marker) else { return Ok(()) };
+        let Some(row) = newest_older(&tx.view(), bucket, key)? else { return Ok(()) };
+        let decided_ms = self.decided_again_ms(tx);
+        if row.is_marker {
+            if row.version < removed && decided_ms != 0 {
+                rewrite_version(tx, bucket, key, &wire::ObjectRow { decided_ms, ..row })?;
+            }
+            return Ok(());
+        }
         self.forget_older(tx, bucket, key, &row)?;
         self.count_object(tx, bucket, None, Some(row.size))?;
-        let latest = wire::ObjectRow { replaced_ms: 0, ..row };
+        let latest = wire::ObjectRow { replaced_ms: 0, decided_ms, ..row };
         tx.put(t::OBJECTS, t::object_key(bucket, key), &latest);
         Ok(())
     }
@@ -394,6 +405,34 @@ pub(crate) fn newest_older(
     newest.map(|(_, value)| decode(t::VERSIONS, value)).transpose()
 }
 
+/// The newest version of a key, which may be a marker.
+pub(crate) fn newest_version(
+    kv: &dyn KvRead,
+    bucket: BucketId,
+    key: &[u8],
+) -> Result<Option<wire::ObjectRow>, StorageError> {
+    match row(kv, t::OBJECTS, &t::object_key(bucket, key))? {
+        Some(latest) => Ok(Some(latest)),
+        None => newest_older(kv, bucket, key),
+    }
+}
+
+/// The version or marker that directly follows this number.
+pub(crate) fn next_newer(
+    kv: &dyn KvRead,
+    bucket: BucketId,
+    key: &[u8],
+    version: u64,
+) -> Result<Option<wire::ObjectRow>, StorageError> {
+    let end = Some(t::version_key(bucket, key, version).to_vec());
+    let newer = KeyRange { end, ..t::versions_of(bucket, key) };
+    if let Some((_, value)) = kv.scan(t::VERSIONS, &newer, Order::Descending, 1)?.pop() {
+        return decode(t::VERSIONS, value).map(Some);
+    }
+    let latest: Option<wire::ObjectRow> = row(kv, t::OBJECTS, &t::object_key(bucket, key))?;
+    Ok(latest.filter(|latest| latest.version > version))
+}
+
 /// The version or marker with this number, whether it has a name or not.
 pub(crate) fn numbered_version(
     kv: &dyn KvRead,
@@ -405,6 +444,17 @@ pub(crate) fn numbered_version(
         Some(latest) if latest.version == version => Ok(Some(latest)),
         _ => row(kv, t::VERSIONS, &t::version_key(bucket, key, version)),
     }
+}
+
+/// The row with another lock, and with other tags if they are given.
+pub(crate) fn with(
+    row: &wire::ObjectRow,
+    tags: Option<std::collections::BTreeMap<String, String>>,
+    lock: Option<wire::Lock>,
+) -> wire::ObjectRow {
+    let facts = row.s3.clone().unwrap_or_default();
+    let facts = wire::S3Facts { tags: tags.unwrap_or_else(|| facts.tags.clone()), lock, ..facts };
+    wire::ObjectRow { s3: Some(facts).filter(|facts| *facts != wire::S3Facts::default()), ..row.clone() }
 }
 
 /// The row with the ACL `public-read` or `private`.

@@ -27,7 +27,25 @@ pub(crate) fn departure_ms(row: &ObjectRow) -> u64 {
     if row.left_ms == 0 { row.deleted_ms } else { row.left_ms }
 }
 
+/// The time of the last decision on a version: the one that has made it current, or for a deleted version its deletion.
+pub(crate) fn decision_ms(row: &ObjectRow) -> u64 {
+    if row.decided_ms == 0 { arrival_ms(row).max(departure_ms(row)) } else { row.decided_ms }
+}
+
 impl VersionLayer {
+    /// Whether the state records when a version became current.
+    pub(crate) fn records_decisions(&self) -> bool {
+        self.level() >= proto::Level::EXACT_RECOVERIES
+    }
+
+    /// The value of `decided_ms` for a version that this command makes current again.
+    pub(crate) fn decided_again_ms(&self, tx: &Tx<'_>) -> u64 {
+        match tx.decision_ms {
+            0 if self.records_decisions() => tx.now.as_millis(),
+            repeated_ms => repeated_ms,
+        }
+    }
+
     /// `subject` is the version's name in the history. It may be `None` if the version is known to have no history.
     pub(crate) fn version_at(
         &self,
@@ -63,6 +81,7 @@ pub(crate) fn copy_of(row: &wire::ObjectRow) -> wire::ObjectRow {
         left_ms: 0,
         author: 0,
         deleted_by: 0,
+        decided_ms: 0,
         s3,
         ..row.clone()
     }

@@ -159,7 +159,7 @@ impl Follower {
                 .task_rows()
                 .get(proto::TaskId(step.task))
                 .is_none_or(|task| task.member.is_none()),
-            action => !matches!(action, Action::ImportVersions(_)),
+            action => !matches!(action, Action::ImportVersions(_) | Action::ReturnVersions(_)),
         };
         let outcome = replica.apply_within(position, command)?;
         cluster.world.probe("the model judged an entry of the log");

@@ -34,6 +34,7 @@ fn at_source(draw: &Draw<'_>, replica: &Replica) -> Action {
         2..5 => action!(NoteVault { vault, report: message!(VaultReport { time_ms: draw.past_ms() }) }),
         5 => draw.signed(Change::ForgetVault(vault.to_owned())),
         6..9 => piece(draw, replica, of, false),
+        9..12 if draw.state.level >= 5 => exact_return(draw, replica, of),
         _ => {
             let added = draw.several(|| arrival(draw, replica, &of, version(draw)));
             action!(ImportVersions { tenant, bucket, command_id, added, is_restore: draw.chance(40) })
@@ -72,20 +73,58 @@ fn at_vault(draw: &Draw<'_>, replica: &Replica) -> Action {
                 .into_iter()
                 .collect(),
         })),
-        3..6 => draw.signed(Change::TakeOver(wire::TakeOver {
-            as_of_ms: draw.one_of(&[draw.now_ms, draw.past_ms()]),
-            without_access_keys: draw.chance(20),
-            is_final: draw.chance(10),
-            freezes: draw.chance(20),
-        })),
+        3..6 => take_over(draw, tenant),
         6..8 => piece(draw, replica, of, true),
         8..13 => {
             let source = replica.machine.vault().follow.clone().and_then(|follow| follow.source);
-            let completion = wire::Completion { summary: head.open, source, time_ms: draw.past_ms() };
+            let source_ms = if draw.state.level >= 5 { draw.past_ms() } else { 0 };
+            let completion =
+                wire::Completion { source_ms, summary: head.open, source, time_ms: draw.past_ms() };
             action!(MarkCopy { command_id, collection: of, completion })
         }
         _ => copy(draw, replica, &head),
     }
+}
+
+fn take_over(draw: &Draw<'_>, tenant: String) -> Action {
+    let take_over = wire::TakeOver {
+        as_of_ms: draw.one_of(&[draw.now_ms, draw.past_ms()]),
+        without_access_keys: draw.chance(20),
+        is_final: draw.chance(10),
+        freezes: draw.chance(20),
+    };
+    let own_time = || {
+        let authors = Vec::from_iter(draw.maybe(60, || message!(Actor { access_key: draw.key_id() })));
+        message!(TenantTime { tenant, as_of_ms: draw.past_ms(), authors })
+    };
+    let tenants = draw.maybe(if draw.state.level >= 5 { 40 } else { 0 }, own_time);
+    draw.signed(Change::take_over(take_over, Vec::from_iter(tenants)))
+}
+
+/// Returns new versions, and changes or deletes those that the bucket has.
+fn exact_return(draw: &Draw<'_>, replica: &Replica, of: Collection) -> Action {
+    let list = message!(ListRows { collection: of.clone() });
+    let listed = sites::list_rows(&replica.machine, &replica.rows, &list).unwrap_or_default();
+    let keeps_later = draw.chance(50);
+    let mut order = message!(ReturnVersions {
+        command_id: draw.id(),
+        collection: of.clone(),
+        point_ms: draw.past_ms(),
+        keeps_later,
+        is_complete: keeps_later && draw.chance(20),
+    });
+    match (draw.draws.below(4), draw.any(listed.rows.into_iter().filter(|row| !row.is_record()))) {
+        (0, Some(known)) => order.removed.push(message!(Surplus { name: known.name() })),
+        (1, Some(mut known)) => {
+            known.object.iter_mut().flat_map(|it| &mut it.s3).for_each(|facts| facts.lock = lock(draw));
+            order.added.push(message!(Arrival { row: CopyRow { decided_ms: draw.past_ms(), ..known } }));
+        }
+        _ => {}
+    }
+    if draw.chance(70) {
+        order.added.extend(draw.several(|| arrival(draw, replica, &of, version(draw))));
+    }
+    Action::ReturnVersions(order)
 }
 
 fn follow(draw: &Draw<'_>) -> Action {

@@ -94,7 +94,7 @@ pub(super) fn isolate(plan: &mut Plan) {
 }
 
 /// The plan of the second site. The network has the spikes of the main site.
-fn second_plan(main: &Plan) -> Plan {
+pub(super) fn second_plan(main: &Plan) -> Plan {
     let mut plan = Plan { focus: Focus::default(), ..main.clone() };
     isolate(&mut plan);
     plan.faults.remove(&FaultClass::LatencySpikes);

@@ -175,7 +175,15 @@ fn objects(rows: &Rows) -> BTreeMap<&[u8], wire::ObjectRow> {
         let s3 = s3.filter(|facts| *facts != wire::S3Facts::default());
         objects.insert(
             &key[..],
-            wire::ObjectRow { version: 0, modified_ms: 0, named: false, author: 0, s3, ..(**row).clone() },
+            wire::ObjectRow {
+                version: 0,
+                modified_ms: 0,
+                named: false,
+                author: 0,
+                decided_ms: 0,
+                s3,
+                ..(**row).clone()
+            },
         );
     }
     objects.retain(|_, row| !row.is_marker);

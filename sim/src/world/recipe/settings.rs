@@ -106,6 +106,13 @@ pub const SETTINGS: &[Setting] = &[
     switch("tangled", "the intruder of a drill has several keys, and others edit on top", |plan, _| {
         plan.focus.is_tangled = true;
     }),
+    switch(
+        "disasters",
+        "the drill has two or three disasters, and its operator follows the guide",
+        |plan, _| {
+            plan.focus.has_disasters = true;
+        },
+    ),
     switch("at-new-segments", "each ambush kills a node that has just created a segment", |plan, _| {
         plan.focus.ambushes_new_segments = true;
     }),

@@ -24,6 +24,7 @@ use crate::shared::session::Session;
 use crate::shared::verbs::refuse_verb;
 pub(crate) use drill::tenant_keys;
 use place::Place;
+pub(crate) use restore::Backups;
 
 /// The commands for backups of the metadata.
 #[derive(Debug, clap::Subcommand)]
@@ -50,7 +51,7 @@ pub(crate) const KEY_FILE: &str = "/etc/cadole/backup.key";
 /// One command begins a backup at most this many times.
 const ATTEMPTS_MAX: u32 = 3;
 
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 struct KeyFile {
     /// The file with the key of the backups.
     #[arg(long, value_name = "FILE", default_value = KEY_FILE)]

@@ -65,6 +65,37 @@ pub(crate) struct Server {
     yes: bool,
 }
 
+/// The flags with which `recover` restores the metadata.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Backups {
+    /// If no metadata service answers: restore the newest backup in this directory, for the stopped server on this machine.
+    #[arg(long, value_name = "DIR")]
+    backups: Option<PathBuf>,
+    #[command(flatten)]
+    key: KeyFile,
+    /// With --backups: the configuration file of that server.
+    #[arg(long, value_name = "FILE", default_value = "/etc/cadole/meta.toml")]
+    server: PathBuf,
+}
+
+impl Backups {
+    /// Returns false if the operator has named no backups.
+    pub(crate) async fn restore(&self, session: &Session, dry_run: bool, yes: bool) -> anyhow::Result<bool> {
+        let Some(from) = self.backups.clone() else { return Ok(false) };
+        let server =
+            Server { server: self.server.clone(), members: Vec::new(), before_entry: None, dry_run, yes };
+        // The newest backup needs no scratch space.
+        let arguments = FromBackup {
+            from,
+            key: self.key.clone(),
+            revive_removed: false,
+            scratch: PathBuf::new(),
+            server,
+        };
+        restore(session, &arguments).await.map(|()| true)
+    }
+}
+
 /// The keys of a server's configuration that a restore needs.
 #[derive(Deserialize)]
 struct Config {
@@ -222,8 +253,8 @@ impl Server {
             true => "nothing was changed".to_owned(),
             false => format!(
                 "meta-{id} has this state now. Next:\n  systemctl start cadole-meta\n  systemctl restart cadole-node    # on each storage \
-                 node\n  clusterctl meta salvage          # takes back the objects that were put or recoded since\n  clusterctl scrub start\n\
-                 Keep the gateways stopped until the salvage is done. If a sealing key or a tenant key is newer than this state, repair the keys first."
+                 node\n  clusterctl recover               # brings back the later changes; with a vault, add --from vault.toml\n\
+                 Keep the gateways stopped until that is done. If a sealing key is newer than this state, repair the keys first."
             ),
         });
         Ok(())

@@ -7,6 +7,7 @@ use anyhow::ensure;
 use backup::salvage::plan::Filter;
 use backup::salvage::{Event, Fate, Found, Options, Salvage, Summary};
 use client::Cluster;
+use client::read_back::Outcome;
 use os::Host;
 use proto::limits::INLINE_BYTES_MAX;
 use proto::{BucketName, ByteSize, DiskId, ExtentId, TenantName, Timestamp, printable, wire};
@@ -15,6 +16,7 @@ use serde::Serialize;
 use crate::shared::arguments::parse_time;
 use crate::shared::bucket_settings::applied_settings;
 use crate::shared::key_file::OptionalRing;
+use crate::shared::outcome;
 use crate::shared::output::{Format, PagedTable, count, line, size, time};
 use crate::shared::progress;
 use crate::shared::question::ask;
@@ -167,6 +169,7 @@ fn describe(fate: &Fate, is_dry: bool) -> (&'static str, String) {
         Fate::Covered => (COVERED, "left out: the key has a version from after the restore"),
         Fate::Exists => ("exists", "left out: the key has an object"),
         Fate::OpenEnd => (OPEN_END, "left out: its end is unknown"),
+        Fate::Suspect => ("suspect", "left out: it is from the time of an attack"),
         Fate::NoBucket => (NO_BUCKET, "left out: there is no such bucket"),
         Fate::OfRemovedTenant => {
             ("removed_tenant", "not needed: it belongs to a removed tenant of this name")
@@ -344,7 +347,15 @@ impl Report {
             let lines = self.rebuilt().into_iter().chain([self.headline()]).chain(problems.clone()).chain(self.settings.clone()).chain(limits).chain(unidentified).chain(kept);
             Vec::from_iter(lines).join("\n")
         });
-        if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+        if !problems.is_empty() {
+            return ExitCode::FAILURE;
+        }
+        // Without a selection, nothing may have been put since the backup. A selection that finds nothing may be mistyped.
+        let is_selected = self.filter.bucket.is_some() || !self.filter.prefix.is_empty();
+        outcome::end(&Outcome {
+            is_empty: is_selected && self.counts.is_empty() && !self.is_dry,
+            ..Outcome::default()
+        })
     }
 }
 

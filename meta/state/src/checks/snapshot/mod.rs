@@ -335,13 +335,10 @@ impl<'a> Comparison<'a> {
                 "it loses the key of a locked version",
             )?;
         }
-        // A take-over may have brought a purged version back, with other extents.
+        // A take-over or an exact restore may have brought a purged version back, with other extents.
+        let may_have_returned = self.copies.may_take_over || self.new.records_decisions();
         let found = match self.find(new, &place, old.version)? {
-            Some((_, found))
-                if self.copies.may_take_over && constant(own, old)? != constant(new, &found)? =>
-            {
-                None
-            }
+            Some((_, found)) if may_have_returned && constant(own, old)? != constant(new, &found)? => None,
             found => found,
         };
         let is_possible = match found {
@@ -468,6 +465,7 @@ pub(crate) fn constant(kv: &dyn KvRead, row: &ObjectRow) -> Result<ObjectRow> {
         deleted_ms: 0,
         left_ms: 0,
         deleted_by: 0,
+        decided_ms: 0,
         stay: None,
         ..row.clone()
     })

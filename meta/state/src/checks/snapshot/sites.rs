@@ -8,7 +8,7 @@ use bytes::Bytes;
 use env::{KeyRange, KvRead, Order};
 use proto::Timestamp;
 use proto::wire::change_request::Change;
-use proto::wire::{Collection, CopyHead, ObjectRow, Point, SitePhase};
+use proto::wire::{Collection, CopyHead, ObjectRow, Point, SitePhase, VaultRow};
 
 use crate::checks::snapshot::{constant, require};
 use crate::db::error::Result;
@@ -49,7 +49,7 @@ impl<'a> CopyComparison<'a> {
         let keep_ms = of_two().chain(&before.follow).map(|follow| follow.keep_ms).min().unwrap_or(u64::MAX);
         let may_convert = own.phase() == SitePhase::Converting || of_two().next().is_some();
         let may_take_over = own.phase() == SitePhase::TakingOver
-            || signed.iter().any(|change| matches!(change, Change::TakeOver(_)));
+            || signed.iter().any(|change| change.as_take_over().is_some());
         let mut dropped = dropped_tenants(own);
         dropped.extend(signed.iter().filter_map(|change| match change {
             Change::AcceptChanges(accept) if accept.drops_history => Some(accept.tenant.clone()),
@@ -69,12 +69,14 @@ impl<'a> CopyComparison<'a> {
             |state: &SiteLayer| matches!(state.phase(), SitePhase::Converting | SitePhase::Following);
         let is_signed = |change: Option<Change>| change.is_some_and(|change| signed.contains(&&change));
         let follows = after.follow != before.follow || is_vault(new) && !is_vault(own);
-        let takes_over = after.take_over != before.take_over || !is_vault(new) && is_vault(own);
+        let take_over =
+            |vault: &VaultRow| Some(Change::take_over(vault.take_over?, vault.tenant_times.clone()));
+        let takes_over = take_over(after) != take_over(before) || !is_vault(new) && is_vault(own);
         // One operator sets the retention only of a vault that is empty.
         let may_be_empty = own.site_rows().heads.values().all(|head| comparison.may_forget(head));
         require(
             (!follows || is_signed(after.follow.clone().map(Change::Follow)))
-                && (!takes_over || is_signed(after.take_over.map(Change::TakeOver)))
+                && (!takes_over || is_signed(take_over(after)))
                 && (new.phase() != SitePhase::Converting || may_convert)
                 && (new.phase() != SitePhase::TakingOver || may_take_over)
                 && dropped_tenants(new)
@@ -202,5 +204,5 @@ fn dropped_tenants(state: &SiteLayer) -> BTreeSet<String> {
 
 /// Only the time up to which a point holds can change.
 fn is_same(one: &Point, other: &Point) -> bool {
-    *one == Point { time_ms: one.time_ms, ..other.clone() }
+    *one == Point { time_ms: one.time_ms, source_ms: one.source_ms, ..other.clone() }
 }

@@ -391,6 +391,9 @@ pub fn plan_restore(
     let mut step = Step { is_plan: true, ..Step::new(&restore, now.as_millis(), plan.progress) };
     if step.progress.bucket.is_empty() {
         step.review = Some(review::begin(state, &tx, &restore)?);
+        if state.records_decisions() && !restore.is_by_author() {
+            step.counts.existed = Some(0);
+        }
     }
     let is_done = crate::db::error::catch_panic(|| take_step(&mut copy, &mut tx, &mut step, 0))?;
     Ok(wire::PlanRestoreReply {

@@ -13,7 +13,7 @@ use proto::wire::{Doubt, KeyUndo};
 use proto::{BucketId, wire};
 
 use super::authors::Share;
-use super::versions::{copy_to_top, live, put_back, remove_version, restore_properties, with};
+use super::versions::{copy_to_top, live, put_back, remove_version, restore_properties};
 use super::{Step, raise, review};
 use crate::db::error::Result;
 use crate::db::tables as t;
@@ -22,7 +22,7 @@ use crate::features::restore::buckets::bucket_for;
 use crate::globals::bounds::work_of;
 use crate::guards::GuardLayer;
 use crate::versions::ObjectEntry;
-use crate::versions::older::{find_version, with_access};
+use crate::versions::older::{find_version, with, with_access};
 use crate::versions::past::{arrival_ms, copy_of, departure_ms};
 use crate::versions::walk::Found;
 

@@ -9,8 +9,7 @@
 
 use env::StorageError;
 use proto::limits::NULL_VERSION;
-use proto::{BucketId, GroupId, wire};
-use wire::{Hold, LockMode};
+use proto::{BucketId, wire};
 
 use super::{Step, raise, review};
 use crate::db::error::Result;
@@ -19,11 +18,10 @@ use crate::db::tx::Tx;
 use crate::features::restore::buckets::bucket_for;
 use crate::globals::bounds::work_of;
 use crate::guards::GuardLayer;
-use crate::map::extents::extent_id;
 use crate::tenants::quota::Usage;
 use crate::versions::ObjectEntry;
 use crate::versions::contents::share;
-use crate::versions::older::{find_version, newest_older, rewrite_version, with_access};
+use crate::versions::older::{find_version, newest_older, rewrite_version, with, with_access};
 use crate::versions::past::{Past, copy_of};
 use crate::versions::walk::Found;
 
@@ -63,6 +61,9 @@ pub(super) fn restore_versions(
         // A key has one `null` version at a time, even if wrong clocks make it seem otherwise.
         if let Some(earlier) = earlier.filter(|row| row.named || !step.progress.has_null) {
             step.progress.has_null |= !earlier.named;
+            if let Some(existed) = &mut step.counts.existed {
+                raise(existed, !earlier.is_marker);
+            }
             restore_version(state, tx, step, &found, &earlier)?;
         } else if found.table != t::DELETED && step.restore.into.is_empty() {
             handle_newer(state, tx, step, &found)?;
@@ -123,7 +124,7 @@ pub(super) fn remove_version(
 ) -> Result<bool> {
     let key = step.progress.key.clone();
     if state.release(row, false).is_err() {
-        let unlocked = with(row, None, restored_lock(state, None, row.lock(), step.restore.unlocks));
+        let unlocked = with(row, None, state.restored_lock(None, row.lock(), step.restore.unlocks));
         if state.release(&unlocked, false).is_err() {
             return Ok(false);
         }
@@ -206,20 +207,15 @@ pub(super) fn put_back(
     {
         return Ok(false);
     }
-    let place = state.deleted_key(bucket, key, row.version)?;
-    state.take_deleted(tx, &step.restore.tenant, place, row);
-    state.remember_version(tx, bucket, key, row)?;
-    name_bucket(state, tx, bucket, &row.extents)?;
+    let row = state.revive(tx, bucket, key, row)?;
     // A later lock that has ended must not give the bucket object lock.
     let drops_lock = state.level() >= proto::Level::SOUND_RESTORES
         && earlier.lock() == wire::Lock::default()
         && row.lock() != wire::Lock::default()
-        && state.release(row, false).is_ok();
+        && state.release(&row, false).is_ok();
     raise(&mut step.counts.locks, drops_lock);
-    let row = if drops_lock { with(row, None, None) } else { row.clone() };
-    state
-        .insert_version(tx, bucket, key, &wire::ObjectRow { deleted_ms: 0, left_ms: 0, deleted_by: 0, ..row })
-        .map(|()| true)
+    let row = if drops_lock { with(&row, None, None) } else { row };
+    state.insert_version(tx, bucket, key, &row).map(|()| true)
 }
 
 pub(super) fn restore_properties(
@@ -236,37 +232,16 @@ pub(super) fn restore_properties(
         return Ok(());
     };
     let then = earlier.s3.clone().unwrap_or_default();
-    let lock = restored_lock(state, then.lock, row.lock(), step.restore.unlocks);
+    let lock = state.restored_lock(then.lock, row.lock(), step.restore.unlocks);
     let now = row.s3.clone().unwrap_or_default();
     raise(&mut step.counts.tags, then.tags != now.tags);
     raise(&mut step.counts.acls, then.is_public != now.is_public);
     let restored = with(&with_access(&row, then.is_public), Some(then.tags), lock);
     raise(&mut step.counts.locks, restored.lock() != row.lock());
-    raise(&mut step.counts.unlocked, lock != restored_lock(state, then.lock, row.lock(), false));
+    raise(&mut step.counts.unlocked, lock != state.restored_lock(then.lock, row.lock(), false));
     raise(&mut step.counts.locks_kept, lock != then.lock);
     step.keep(&restored);
     state.change_version(tx, bucket, &found.key, &row, &restored)
-}
-
-/// The earlier lock of a version, but with those parts of its present lock that the restore may not weaken.
-fn restored_lock(
-    state: &GuardLayer,
-    then: Option<wire::Lock>,
-    now: wire::Lock,
-    unlocks: bool,
-) -> Option<wire::Lock> {
-    let mut lock = then.unwrap_or_default();
-    let earlier = lock.retention.unwrap_or_default();
-    if let Some(present) = now.retention_at(state.retention_time())
-        && (earlier.mode < present.mode || earlier.until_ms < present.until_ms)
-        && (present.mode() == LockMode::Compliance || !unlocks)
-    {
-        lock.retention = Some(present);
-    }
-    if now.hold() == Hold::SetByOperator || now.is_held() && !lock.is_held() && !unlocks {
-        lock.hold = now.hold;
-    }
-    (then.is_some() || lock != wire::Lock::default()).then_some(lock)
 }
 
 fn remove_newer_markers(
@@ -343,22 +318,6 @@ impl Step<'_> {
     }
 }
 
-/// The row of an extent names the bucket of its object, and a bucket that was made anew has another id.
-fn name_bucket(
-    state: &GuardLayer,
-    tx: &mut Tx<'_>,
-    bucket: BucketId,
-    extents: &[wire::ExtentRef],
-) -> Result<(), StorageError> {
-    for (extent, _) in state.with_successors(&tx.view(), extents.to_vec())? {
-        let key = t::extent_key(GroupId(extent.group), extent_id(&extent)?);
-        if let Some(row) = tx.row::<wire::ExtentRow>(t::EXTENTS, &key)?.filter(|row| row.bucket != bucket.0) {
-            tx.put(t::EXTENTS, key, &wire::ExtentRow { bucket: bucket.0, ..row });
-        }
-    }
-    Ok(())
-}
-
 /// The present row of a version, if the version is in the bucket.
 pub(super) fn live(
     tx: &Tx<'_>,
@@ -370,15 +329,4 @@ pub(super) fn live(
         Some(latest) if latest.version == row.version => Ok(Some(latest)),
         _ => tx.row(t::VERSIONS, &t::version_key(bucket, key, row.version)),
     }
-}
-
-/// The row with another lock, and with other tags if they are given.
-pub(super) fn with(
-    row: &wire::ObjectRow,
-    tags: Option<std::collections::BTreeMap<String, String>>,
-    lock: Option<wire::Lock>,
-) -> wire::ObjectRow {
-    let facts = row.s3.clone().unwrap_or_default();
-    let facts = wire::S3Facts { tags: tags.unwrap_or_else(|| facts.tags.clone()), lock, ..facts };
-    wire::ObjectRow { s3: Some(facts).filter(|facts| *facts != wire::S3Facts::default()), ..row.clone() }
 }
