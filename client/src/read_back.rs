@@ -24,6 +24,8 @@ use crate::options::GetOptions;
 const READS_AT_ONCE: usize = 16;
 /// The versions of one page.
 const PAGE_VERSIONS: u32 = 256;
+/// Such a page takes as long as its slowest read.
+const SHORT_PAGE_VERSIONS: u32 = 16;
 /// The extents that one request locates.
 const EXTENTS_MAX: u32 = 64;
 /// Further faults are only counted.
@@ -168,6 +170,7 @@ pub struct ReadBack<E: Env> {
     /// The buckets that are not finished, and the position in the first of them.
     buckets: VecDeque<String>,
     after: (Bytes, u64),
+    page_versions: u32,
     /// It has the unreadable versions that the caller has [noted](Findings::note).
     pub findings: Findings,
 }
@@ -185,7 +188,31 @@ impl<E: Env> ReadBack<E> {
             buckets = cluster.ask(list).await?.buckets.into_iter().map(|bucket| bucket.name).collect();
         }
         let (after, findings) = Default::default();
-        Ok(Self { cluster: cluster.clone(), selection, depth, buckets, after, findings })
+        Ok(Self {
+            cluster: cluster.clone(),
+            selection,
+            depth,
+            buckets,
+            after,
+            page_versions: PAGE_VERSIONS,
+            findings,
+        })
+    }
+
+    /// Prepares a check for a caller with little time: each page is read at once, and the check goes on behind an earlier one.
+    pub fn in_short_steps(&mut self, after: Option<&wire::PortalPlace>) {
+        self.page_versions = SHORT_PAGE_VERSIONS;
+        let Some(after) = after else { return };
+        self.buckets.retain(|bucket| *bucket >= after.bucket);
+        if self.buckets.front() == Some(&after.bucket) {
+            self.after = (after.key.clone(), after.version);
+        }
+    }
+
+    /// The place behind which the next page begins. `None` after the last page.
+    pub fn place(&self) -> Option<wire::PortalPlace> {
+        let (key, version) = self.after.clone();
+        Some(wire::PortalPlace { bucket: self.buckets.front()?.clone(), key, version })
     }
 
     /// Checks all versions. `progress` is called after each page.
@@ -216,7 +243,7 @@ impl<E: Env> ReadBack<E> {
             prefix: prefix.clone(),
             after_key: self.after.0.clone(),
             after_version: self.after.1,
-            limit: PAGE_VERSIONS,
+            limit: self.page_versions,
             ..Default::default()
         };
         let mut page = match self.cluster.ask(list).await {

@@ -382,6 +382,21 @@ fn metrics_have_the_busiest_tenants() {
     assert_eq!(text.matches("\ncadole_tenant_wait_seconds").count(), 1);
 }
 
+/// A link may come back by itself, but a level does not.
+#[test]
+fn a_vault_below_its_source_is_behind_at_once() {
+    let is_behind = |trouble: &str| {
+        let mut status = with_copy("", vec![point("mail", NOW_MS)]);
+        let vault = status.sites.get_or_insert_default().vault.get_or_insert_default();
+        vault.pull = Some(wire::PullState { trouble: trouble.into(), ..Default::default() });
+        let mut metrics = Metrics::default();
+        metrics.add_cluster(&status, &[]);
+        metrics.encode().unwrap().contains(r#"code="VAULT_BEHIND",id="",place="this vault"} 1"#)
+    };
+    assert!(is_behind("the vault is at level 4, and needs level 5: upgrade its programs"));
+    assert!(!is_behind("the source does not answer"));
+}
+
 /// A bucket without a recovery point has no age, and no label has a reason.
 #[test]
 fn metrics_have_the_recovery_points() {

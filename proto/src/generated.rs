@@ -6518,7 +6518,7 @@ pub struct PortalRequest {
     pub form_id: u64,
     #[prost(
         oneof = "portal_request::Call",
-        tags = "10, 11, 20, 21, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 60, 61, 65, 66, 70, 71, 72, 73"
+        tags = "10, 11, 20, 21, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 60, 61, 65, 66, 67, 70, 71, 72, 73"
     )]
     pub call: ::core::option::Option<portal_request::Call>,
 }
@@ -6601,6 +6601,8 @@ pub mod portal_request {
         /// The answer is `restorable`, with the key of the copy.
         #[prost(message, tag = "66")]
         CopyVersion(super::PortalCopyVersion),
+        #[prost(message, tag = "67")]
+        Check(super::PortalCheck),
         /// Calls of administrators that need level 5.
         #[prost(message, tag = "70")]
         Changes(super::PortalListChanges),
@@ -6617,7 +6619,7 @@ pub mod portal_request {
 pub struct PortalReply {
     #[prost(
         oneof = "portal_reply::Answer",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
     )]
     pub answer: ::core::option::Option<portal_reply::Answer>,
 }
@@ -6665,6 +6667,8 @@ pub mod portal_reply {
         Losses(super::PortalLosses),
         #[prost(message, tag = "20")]
         Changes(super::TraceVersionsReply),
+        #[prost(message, tag = "21")]
+        Checked(super::PortalChecked),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7003,6 +7007,53 @@ pub struct PortalSearchFiles {
     /// Empty for all buckets.
     #[prost(string, tag = "3")]
     pub bucket: ::prost::alloc::string::String,
+}
+/// One step of the check that ends a recovery. The gateway reads the selected versions back.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalCheck {
+    /// Empty for all buckets.
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub prefix: ::prost::bytes::Bytes,
+    /// The prefix is the one key.
+    #[prost(bool, tag = "3")]
+    pub is_key: bool,
+    /// Only the current version of each key.
+    #[prost(bool, tag = "4")]
+    pub only_current: bool,
+    /// The time to which the files went back; 0 for none.
+    #[prost(uint64, tag = "5")]
+    pub as_of_ms: u64,
+    /// `next` of the previous step.
+    #[prost(message, optional, tag = "6")]
+    pub after: ::core::option::Option<PortalPlace>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalPlace {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalChecked {
+    /// The versions that this step has read, and those of them that cannot be read.
+    #[prost(uint64, tag = "1")]
+    pub versions: u64,
+    #[prost(uint64, tag = "2")]
+    pub unreadable: u64,
+    /// The first of these.
+    #[prost(message, repeated, tag = "3")]
+    pub examples: ::prost::alloc::vec::Vec<PortalPlace>,
+    /// Up to this many versions of `as_of_ms` are purged. It is 0 if their number is unknown, and absent if none is.
+    #[prost(uint64, optional, tag = "4")]
+    pub purged: ::core::option::Option<u64>,
+    /// Absent after the last step.
+    #[prost(message, optional, tag = "5")]
+    pub next: ::core::option::Option<PortalPlace>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PortalFiles {

@@ -73,6 +73,7 @@ impl Call {
             | Self::Losses(_)
             | Self::SearchFiles(_)
             | Self::CopyVersion(_)
+            | Self::Check(_)
             | Self::Changes(_)
             | Self::PreviewUndo(_)
             | Self::StartUndo(_)
@@ -118,6 +119,7 @@ impl Call {
             Self::PreviewUndelete(_) => ("preview-undelete", Restorer, false),
             Self::Undelete(_) => ("undelete", Restorer, true),
             Self::CopyVersion(_) => ("copy-version", Restorer, true),
+            Self::Check(_) => ("check", Restorer, false),
             Self::Changes(_) => ("changes", Administrator, false),
             Self::PreviewUndo(_) => ("preview-undo", Administrator, false),
             Self::StartUndo(_) => ("undo", Administrator, true),

@@ -10,8 +10,8 @@ use crate::sites::{level_of_rows, vault_level};
 use crate::text::quoted;
 use crate::wire::change_request::Change;
 use crate::wire::{
-    Actor, CopyRow, CopyRows, MarkCopy, NotePull, Point, Restore, ReturnVersions, Sieve, TakeOver,
-    TakeOverByTenant, TenantTime,
+    Activity, Actor, CopyRow, CopyRows, MarkCopy, NotePull, Point, Restore, RestoreCounts, ReturnVersions,
+    Sieve, TakeOver, TakeOverByTenant, TenantTime,
 };
 use crate::{Level, Timestamp};
 
@@ -25,6 +25,26 @@ const SLOW_PUT_BYTES_PER_MS: u64 = 1000;
 /// If the point lacks an earlier put, that object was deleted before the point, or was never committed.
 pub fn may_follow_point(began_ms: u64, bytes: u64, point_ms: u64) -> bool {
     began_ms.saturating_add(LEASE_USE_MS).saturating_add(bytes / SLOW_PUT_BYTES_PER_MS) >= point_ms
+}
+
+impl Restore {
+    /// An upper bound of the versions that the restore needs, and that are purged. `None` if nothing of its time is purged.
+    pub fn purged_versions(&self, complete_from_ms: u64, activity: &[Activity]) -> Option<u64> {
+        if self.as_of_ms >= complete_from_ms {
+            return None;
+        }
+        let is_purged = |hour: &&Activity| {
+            let is_selected = self.bucket.is_empty() || hour.bucket.is_empty() || hour.bucket == self.bucket;
+            is_selected && hour.last_ms > self.as_of_ms && hour.first_ms <= complete_from_ms
+        };
+        Some(activity.iter().filter(is_purged).map(|hour| hour.lost.unwrap_or_default().versions).sum())
+    }
+
+    /// Whether a restore of some keys finds none of them at its time. `plan` has the counts of its whole plan.
+    pub fn matches_nothing(&self, plan: &RestoreCounts) -> bool {
+        let lacks_earlier = plan.existed == Some(0) && !self.removes_newer;
+        !self.prefix.is_empty() && (plan.versions_read == 0 || lacks_earlier)
+    }
 }
 
 impl CopyRow {

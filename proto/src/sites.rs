@@ -12,7 +12,7 @@ use crate::text::{hex, quoted};
 use crate::time::Period;
 use crate::wire::{
     AcceptChanges, Arrival, Collection, CopyHead, CopyRow, Follow, GetObject, Lineage, LossDay, Object,
-    Point, Quantity, RowName, S3Facts, Stay, Summary, TakeOver, TenantCopy,
+    Point, PullState, Quantity, RowName, S3Facts, Stay, Summary, TakeOver, TenantCopy,
 };
 use crate::{BucketName, ByteSize, InvalidInput, Level, TenantName, Timestamp};
 
@@ -28,6 +28,16 @@ pub(crate) fn level_of_rows(added: &[Arrival]) -> Level {
     }
     let is_newer = |row: &CopyRow| row.is_missing || row.object().s3.iter().any(|facts| facts.is_public);
     vault_level(added.iter().flat_map(|arrival| &arrival.row).any(is_newer))
+}
+
+impl PullState {
+    /// The words by which `trouble` says that a site has to be finalized. Released pullers use them, too.
+    pub const NEEDS_LEVEL: &str = ", and needs level ";
+
+    /// Whether nothing is copied until an operator has finalized an upgrade.
+    pub fn lacks_level(&self) -> bool {
+        self.trouble.contains(Self::NEEDS_LEVEL)
+    }
 }
 
 impl Collection {

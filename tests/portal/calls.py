@@ -12,7 +12,7 @@ from harness import GATEWAYS, eventually, s3, site
 from wire import MEDIA_TYPE, Person, every_call, fate, sign_in, token
 
 OF_MEMBERS = {"overview", "usage", "bucket", "buckets", "keys", "people", "history", "authors", "losses", "restores", "freeze"}
-OF_RESTORERS = {"find_files", "search_files", "versions", "preview_undelete", "undelete", "copy_version"}
+OF_RESTORERS = {"find_files", "search_files", "versions", "preview_undelete", "undelete", "copy_version", "check"}
 
 
 def audit(tenant):
@@ -93,7 +93,7 @@ class Calls(unittest.TestCase):
         site().clusterctl("thaw", stranger.tenant)
         for name in ["bucket", "versions", "undelete", "set_bucket", "enable_versioning", "replace_key", "remove_key", "remove_person", "preview_restore"]:
             self.assertEqual(stranger.tries(**{name: calls[name]}), "NOT_FOUND", name)
-        for name in ["search_files", "copy_version", "set_routine", "preview_undo", "start_undo"]:
+        for name in ["search_files", "copy_version", "check", "set_routine", "preview_undo", "start_undo"]:
             self.assertEqual(stranger.tries(**{name: calls[name]}), "NOT_FOUND", name)
         self.assertEqual((stranger.does(authors=calls["authors"]).authors, stranger.does(changes=calls["changes"]).versions), ([], []))
         self.assertEqual(holdings(chief), before)

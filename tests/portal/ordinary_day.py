@@ -65,7 +65,23 @@ class OrdinaryDay(unittest.TestCase):
         self.person.post("emergency/restore", **preview.fields).expect(303)
         eventually("the restore ends", lambda: "Finished" in self.person.get("emergency").text)
         self.assertEqual(self.contents(program, "copy"), {"a": "private"})
+        self.person.get(self.person.get("emergency").link("files/check")).expect(text="The files are back")
         Visitor().send("GET", f"{S3}/{self.tenant}_copy/a").expect(403)
+
+    def test_a_restore_without_its_files_says_so(self):
+        self.person.new_bucket()
+        program = self.program()
+        for name in ["kept", "purged"]:
+            program.put_object(Bucket="files", Key=name, Body=bytes(9000))
+        intact = moment()
+        mistyped = self.person.post("emergency/preview", **intact, bucket="files", path="kpet", mode="keep")
+        self.assertNotIn("Start the restore", mistyped.expect(text="There is nothing to restore").text)
+        result = self.person.post("files/folder", bucket="files", key=b"mistyped/".hex()).expect(303)
+        self.person.get(result.headers["Location"]).expect(text="No file is back")
+        program.delete_object(Bucket="files", Key="purged")
+        site().clusterctl("tenant", "purge", self.tenant, "--yes")
+        result = self.person.post("files/folder", **intact, bucket="files").expect(303)
+        self.person.get(result.headers["Location"]).expect(text="Files may be missing")
 
     def test_a_restore_stops_at_a_freeze_and_at_the_quota(self):
         self.person.new_bucket()

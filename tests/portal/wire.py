@@ -137,6 +137,7 @@ def every_call(chief):
         authors=dict(ids=[lost.author]),
         changes=dict(author=lost.author),
         search_files=dict(words="lost", bucket="files"),
+        check=dict(bucket="files"),
         copy_version=dict(bucket="files", key=b"lost", version=lost.version, label="copy"),
         set_routine=dict(bucket="files", routine=dict(pruned_after_ms=86_400_000)),
         find_files=dict(words="lost"),

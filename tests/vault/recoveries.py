@@ -18,7 +18,7 @@ from botocore.handlers import disable_signing
 from sites import FAILED, NEEDS_APPROVAL, Site, TwoSites, create_network, eventually
 from tenant import Tenant, error_of
 
-NOT_FOUND = 3
+NOT_FOUND, MISSING = 3, 7
 # A client reuses a write lease for this long: `KEPT_FOR` in client/src/leases.rs.
 LEASE_KEPT_S = 1
 SHARE = {"Bucket": "share"}
@@ -505,13 +505,15 @@ class Restore(Way):
         self.assertEqual((customer.read("a"), customer.versions(), customer.lock("a"), customer.profile()), (OLD, [version], lock, "wide"))
 
 
-class VaultRestore(Way):
+class FromVault(Way):
     @classmethod
     def install(cls):
         TwoSites.set_up_vault(cls.sites)
         cls.second.open_firewall()
         cls.second.grant("reader", "restore", "vault", to=cls.main)
 
+
+class VaultRestore(FromVault):
     def restore(self, customer, options="", status=0):
         return customer.ctl(f"vault restore share --from vault.toml {options} --yes", status)
 
@@ -664,6 +666,178 @@ class VaultRestore(Way):
         customer.delete("a", "b")
         self.restore(customer)
         self.assertEqual(([customer.read(key) for key in "ab"], customer.profile()), ([OLD, OLD], "wide"))
+
+
+class ExactRestore(FromVault):
+    def restore(self, customer, options="", status=0):
+        return customer.ctl(f"vault restore --exact --from vault.toml {options} --yes", status)
+
+    def purge(self, customer):
+        """Afterwards only the vault has the bytes of the deleted versions."""
+        if self.main.run(f"clusterctl --config alice.toml tenant purge {customer.name} --yes", None).returncode == NEEDS_APPROVAL:
+            self.main.approve()
+
+    def test_a_selection(self):
+        customer = Customer(self.main, "selection")
+        customer.put_all()
+        self.second.pull()
+        customer.delete(*KEYS)
+        customer.put("newer")
+        self.assertIn("matches 0 versions", self.restore(customer, "--prefix mistyped/", NOT_FOUND))
+        self.restore(customer, "share --key b")
+        self.assertEqual(customer.keys(), ["b", "newer"])
+        self.restore(customer, "--remove-newer")
+        self.assertEqual(customer.keys(), KEYS)
+
+    def test_an_author_is_left_out(self):
+        customer = Customer(self.main, "author")
+        customer.put_all()
+        self.second.pull()
+        before = moment()
+        stolen = self.main.new_key("--tenant author")
+        Tenant(self.main, stolen).put("share", "a", b"encrypted")
+        customer.put("b", NEW)
+        self.second.pull()
+        self.restore(customer, f"--leave-out {stolen[0]} --since {before}")
+        self.assertEqual([customer.read(key) for key in KEYS], [OLD, NEW, OLD])
+
+    def test_locks(self):
+        customer = Customer(self.main, "locks", has_lock=True)
+        lock = {**retention("GOVERNANCE", 9), "ObjectLockLegalHoldStatus": "ON"}
+        versions = {"a": customer.put("a", **lock), "b": customer.put("b", **retention("GOVERNANCE", 300)), "c": customer.put("c")}
+        self.second.pull()
+        customer.s3.put_object_legal_hold(**SHARE, Key="a", LegalHold={"Status": "OFF"})
+        for key, version in versions.items():
+            customer.destroy(key, version)
+        self.purge(customer)
+        customer.set_default_retention()
+        customer.ctl("lock bucket share --longest 30d --yes")
+        self.assertRegex(self.restore(customer), "locks +2 versions")
+        self.assertEqual([customer.lock("a"), days_left(customer.lock("b")), customer.lock("c")], [lock, 30, {}])
+        self.restore(customer, "share --into drill --without-locks")
+        customer.ctl("bucket rm drill --with-objects --yes")
+        later = customer.put("a", NEW, **retention("COMPLIANCE", 1))
+        self.assertIn("because of a lock", self.restore(customer, status=MISSING))
+        self.assertEqual(customer.head("a")["VersionId"], later)
+
+    def test_versioning(self):
+        customer = Customer(self.main, "versioning")
+        customer.put("a", b"unversioned")
+        customer.enable_versioning()
+        customer.put("a")
+        customer.put("b")
+        customer.delete("b")
+        listing = lambda: {kind: customer.s3.list_object_versions(**SHARE)[kind] for kind in ["Versions", "DeleteMarkers"]}
+        then = listing()
+        self.second.pull()
+        customer.put("a", NEW)
+        self.restore(customer)
+        self.assertEqual(listing(), then)
+        customer.ctl("bucket rm share --with-objects --yes")
+        self.purge(customer)
+        self.restore(customer, FIRST_PROFILE)
+        self.assertEqual((listing(), customer.history("a")), (then, [OLD, b"unversioned"]))
+
+    def test_expiry(self):
+        customer = Customer(self.main, "expiry")
+        customer.set_rules(patient=MANY_DAYS)
+        customer.put("a")
+        stored = customer.head("a")["LastModified"]
+        self.second.pull()
+        customer.set_rules(hasty=1)
+        customer.wait_for_expiry()
+        self.assertRegex(self.restore(customer, status=FAILED), "(?s)hasty.*--apply-later-settings")
+        customer.set_rules(patient=MANY_DAYS)
+        self.assertRegex(self.restore(customer), "counts from the old dates.*patient")
+        self.assertEqual(customer.head("a")["LastModified"], stored)
+
+    def test_freezes(self):
+        customer = Customer(self.main, "freezes")
+        customer.put_all()
+        self.second.pull()
+        customer.delete("a")
+        customer.put("b", NEW)
+        self.purge(customer)
+        customer.ctl("freeze TENANT")
+        self.restore(customer)
+        self.assertEqual([customer.read(key) for key in KEYS], [OLD] * 3)
+        self.assertTrue(customer.is_frozen())
+
+    def test_limits(self):
+        customer = Customer(self.main, "limits")
+        customer.put_all()
+        self.second.pull()
+        customer.put_all(NEW)
+        customer.ctl("incident TENANT --close")
+        customer.ctl("tenant limit TENANT --deleted-versions 1")
+        self.restore(customer)
+        self.assertEqual([customer.read(key) for key in KEYS], [OLD] * 3)
+        self.assert_no_losses(customer)
+
+    def test_quotas(self):
+        customer = Customer(self.main, "quotas")
+        customer.put_all()
+        self.second.pull()
+        customer.delete(*KEYS)
+        self.purge(customer)
+        customer.ctl("tenant quota TENANT --objects 1")
+        self.assertIn("of its quota", self.restore(customer))
+        self.assertEqual(customer.keys(), KEYS)
+        self.assertEqual(error_of(customer.put, key="newer"), "QuotaExceeded")
+
+    def test_public_access(self):
+        customer = Customer(self.main, "public")
+        customer.ctl("bucket public share --allow")
+        customer.put_published()
+        self.second.pull()
+        customer.delete(*KEYS)
+        customer.publish()
+        self.assertRegex(self.restore(customer, status=FAILED), "(?s)public access.*--apply-later-settings")
+        self.assertIn("public access", self.restore(customer, "--apply-later-settings"))
+        self.assertEqual(customer.public_keys(), ["a", "b"])
+        customer.ctl("bucket rm share --with-objects --yes")
+        self.restore(customer)
+        self.assertEqual((customer.keys(), customer.public_keys()), (KEYS, []))
+
+    def test_keys(self):
+        customer = Customer(self.main, "keys")
+        customer.put("a", **ENCRYPTED)
+        customer.put("b")
+        self.second.pull()
+        customer.delete("a", "b")
+        self.purge(customer)
+        customer.ctl("s3 encryption require TENANT --yes")
+        self.restore(customer)
+        self.assertEqual([customer.read(key) for key in "ab"], [OLD, OLD])
+        self.assertEqual([customer.head(key).get("ServerSideEncryption") for key in "ab"], ["AES256", None])
+        customer.erase()
+        self.assertRegex(self.restore(customer, status=FAILED), "(?s)erased.*--undo")
+
+    def test_removed_tenants(self):
+        removed = Customer(self.main, "removed")
+        removed.put("a", **ENCRYPTED)
+        self.second.pull()
+        before = f"--as-of {moment()}"
+        removed.remove()
+        self.second.pull()
+        self.assertIn("no tenant", self.restore(removed, before, NOT_FOUND))
+        customer = Customer(self.main, "removed", has_bucket=False)
+        self.assertRegex(self.restore(customer, f"{before} {FIRST_PROFILE}"), "was removed.*gets its data")
+        self.assertEqual(customer.read("a"), OLD)
+        customer.ctl("tenant erase TENANT --removed --dry-run", FAILED)
+
+    def test_recoding(self):
+        customer = Customer(self.main, "recoding")
+        customer.enable_versioning()
+        versions = {"a": customer.put("a"), "b": customer.put("b", **ENCRYPTED)}
+        self.second.pull()
+        self.main.prepare_to_recode()
+        customer.recode(extents=2)
+        customer.destroy("a", versions["a"])
+        self.purge(customer)
+        customer.destroy("b", versions["b"])
+        self.restore(customer)
+        self.assertEqual(([customer.read(key, VersionId=versions[key]) for key in "ab"], customer.profile()), ([OLD, OLD], "wide"))
 
 
 class TakeOver(SharedDisaster):

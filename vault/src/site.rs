@@ -168,7 +168,8 @@ fn check_levels(source: u32, vault: u32) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::invalid(format!(
-        "the {site} is at level {level}, and needs level {needed}: upgrade its programs, then type `clusterctl upgrade finalize` there"
+        "the {site} is at level {level}{}{needed}: upgrade its programs, then type `clusterctl upgrade finalize` there",
+        proto::wire::PullState::NEEDS_LEVEL
     )))
 }
 

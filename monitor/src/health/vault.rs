@@ -105,6 +105,8 @@ fn behind(copy: &CopyStatus, pull: Option<&PullState>, now_ms: u64) -> Option<Pr
     } else if !late.is_empty() {
         let buckets = first_of(late.iter().map(|point| describe(point, now_ms)));
         (format!("{name} is behind with {buckets}"), "clusterctl vault status")
+    } else if is_here && pull.is_some_and(PullState::lacks_level) {
+        (format!("{name} copies nothing"), "clusterctl upgrade status")
     } else if is_here && copy.points.is_empty() {
         (format!("{name} knows no tenant of its source"), "clusterctl vault status")
     } else {

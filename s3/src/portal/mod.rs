@@ -9,6 +9,7 @@
 
 mod acts;
 mod budgets;
+mod checks;
 mod invitations;
 mod proofs;
 mod sign_in;
@@ -31,6 +32,8 @@ pub use sign_in::VerifiedToken;
 
 /// Previews that one gateway runs at a time. They keep the leader busy.
 const PREVIEWS_MAX: usize = 4;
+/// Checks that one gateway runs at a time. They keep the disks busy.
+const CHECKS_MAX: usize = 4;
 /// A person may ask for one preview a second, in all sessions together.
 const PREVIEW_COST: u64 = 20;
 /// A preview ends after this time or these pages, with the counts so far.
@@ -48,12 +51,18 @@ pub struct Portal<E: Env> {
     gateway: Gateway<E>,
     budgets: Lock<Budgets>,
     previews: Semaphore,
+    checks: Semaphore,
 }
 
 impl<E: Env> Portal<E> {
     /// Each gateway has its own rate limits.
     pub fn new(gateway: Gateway<E>) -> Self {
-        Self { gateway, budgets: Lock::default(), previews: Semaphore::new(PREVIEWS_MAX) }
+        Self {
+            gateway,
+            budgets: Lock::default(),
+            previews: Semaphore::new(PREVIEWS_MAX),
+            checks: Semaphore::new(CHECKS_MAX),
+        }
     }
 
     /// Counts an attempt to sign in, before its token is verified.
@@ -105,6 +114,10 @@ impl<E: Env> Portal<E> {
             return Err(refusal);
         }
         acts::check_bucket_name(&call)?;
+        if let Call::Check(check) = call {
+            let Answer::Checked(begun) = answer? else { return Err(odd_reply()) };
+            return Box::pin(self.read_back(&tenant, check, begun)).await.map(Answer::Checked);
+        }
         match answer? {
             Answer::Preview(first) if is_preview => self.preview(read, first).await.map(Answer::Preview),
             Answer::Restorable(found) if found.versions.is_empty() => Ok(Answer::Restorable(found)),

@@ -9,6 +9,7 @@ mod fairness;
 mod import;
 mod keys;
 mod long_puts;
+mod offers;
 mod outlook;
 mod overdue;
 mod planning;

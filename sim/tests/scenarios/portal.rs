@@ -227,6 +227,38 @@ fn an_attack_is_revoked_and_undone() {
     });
 }
 
+/// The check of a recovery reads each version once, in steps that a gateway can answer in time, and names the unreadable ones.
+#[test]
+fn a_check_names_unreadable_files() {
+    scenario(plan(3), async |cluster, _| {
+        let site = Site::new(cluster).await;
+        let restorer = site.new_member("clerk", PortalRole::Restorer).await;
+        crate::small::put(cluster, "0-large", 1).await;
+        put_inline(cluster, 1..40, 10).await;
+        let check = async || {
+            let (mut after, mut steps) = (None, Vec::new());
+            loop {
+                let call = Call::Check(wire::PortalCheck { after, ..Default::default() });
+                let Ok(Answer::Checked(step)) = site.call(0, &restorer, 0, call).await else {
+                    unreachable!()
+                };
+                after = step.next.clone();
+                steps.push(step);
+                if after.is_none() {
+                    return steps;
+                }
+            }
+        };
+        assert_eq!(check().await, [wire::PortalChecked { versions: 40, ..Default::default() }]);
+
+        cluster.nodes()[..2].iter().for_each(|node| node.process.kill(Death::Power, 600 * SECOND));
+        cluster.world.sleep(120 * SECOND).await;
+        let steps = check().await;
+        assert_eq!(steps.iter().map(|step| step.versions).sum::<u64>(), 40);
+        assert_eq!((steps[0].unreadable, &steps[0].examples[0].key[..]), (1, &b"0-large"[..]));
+    });
+}
+
 /// Rows that were written without the tenant's key give no rights, even with a genuine proof of other values.
 #[test]
 fn forged_rows_give_no_rights() {

@@ -115,6 +115,30 @@ fn one_history_has_each_recovery() {
     run("history.History", &[]);
 }
 
+/// After lost metadata, three tenants with twenty buckets are back with a few commands, and each version has its id.
+#[test]
+fn one_command_brings_all_tenants_back() {
+    run("disasters.LostMetadata", &[]);
+}
+
+/// Locked versions that have lost too many disks are repaired in place, and the account names the version that no vault has.
+#[test]
+fn locked_versions_are_repaired_in_place() {
+    run("disasters.LostDisks", &[]);
+}
+
+/// The main site burns during an attack on one tenant. The vault serves all tenants, without the intruder's changes.
+#[test]
+fn a_take_over_rolls_back_no_neighbour() {
+    run("disasters.AttackAndFire", &[]);
+}
+
+/// Each rule of the table "Exact restore" in `docs/internals/recoveries.md` holds.
+#[test]
+fn an_exact_restore_meets_each_feature() {
+    run("recoveries.ExactRestore", &[]);
+}
+
 /// Each rule of the table "Undelete" in `docs/internals/recoveries.md` holds.
 #[test]
 fn an_undelete_meets_each_feature() {

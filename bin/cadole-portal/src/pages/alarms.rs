@@ -27,6 +27,10 @@ pub(super) fn on_each_page(page: &Page<'_>) -> Markup {
             (notice(Tone::Neutral, l.pick("You have the rights of a member for now", "Vous avez pour l’instant les droits d’un membre"), html! {
                 (explain(problem, l).1) " "
                 a href=(sign_in_link(true)) { (l.pick("Confirm my identity", "Confirmer mon identité")) }
+                small { (l.pick(
+                    "If this message stays afterwards, your identity provider reports no recent second factor: tell support.",
+                    "Si ce message reste affiché ensuite, votre fournisseur d’identité n’atteste pas de double authentification récente : prévenez l’assistance.",
+                )) }
             }))
         }
     }

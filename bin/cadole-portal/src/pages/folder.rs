@@ -6,7 +6,7 @@ use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
 use proto::wire::{FindDeletedReply, PortalUndelete, Restorable};
 
-use super::{Page, buckets, files, publishing, restore};
+use super::{Page, buckets, check, files, publishing, restore};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
 use crate::language::tr;
@@ -21,13 +21,18 @@ const NAMES_MAX: usize = 200;
 /// The fields that describe the restore. `after` is the key at which an earlier step has ended.
 const FIELDS: [&str; 5] = ["bucket", "key", "date", "time", "after"];
 
+/// 0 if the form has none.
+fn moment(page: &Page<'_>) -> Result<u64, Failure> {
+    if restore::has_moment(page) { restore::moment(page) } else { Ok(0) }
+}
+
 /// The files of one step, and the key after which the next step begins.
 async fn step(page: &Page<'_>, is_preview: bool) -> Result<FindDeletedReply, Failure> {
     let mut undelete = PortalUndelete {
         bucket: page.entry("bucket").to_owned(),
         path: files::key(page, "key")?.into(),
         version: 0,
-        as_of_ms: if restore::has_moment(page) { restore::moment(page)? } else { 0 },
+        as_of_ms: moment(page)?,
         after_key: files::key(page, "after")?.into(),
     };
     let mut versions = Vec::new();
@@ -132,9 +137,13 @@ pub(super) async fn restore(page: &Page<'_>) -> Outcome {
             "Une partie du dossier est traitée. Poursuivez avec la suivante.",
         ));
     }
-    Ok(if done.versions.is_empty() {
-        page.done("No file was left to restore.", "Il ne restait aucun fichier à restaurer.")
-    } else {
-        page.done("The files of the folder are restored.", "Les fichiers du dossier sont restaurés.")
-    })
+    let success = || {
+        if done.versions.is_empty() {
+            page.done("No file was left to restore.", "Il ne restait aucun fichier à restaurer.")
+        } else {
+            page.done("The files of the folder are restored.", "Les fichiers du dossier sont restaurés.")
+        }
+    };
+    let check = check::of_folder(page.entry("bucket"), &files::key(page, "key")?, moment(page)?);
+    Ok(check::end(page, check, success).await)
 }

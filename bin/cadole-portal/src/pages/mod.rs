@@ -7,6 +7,7 @@ mod authors;
 mod bucket_settings;
 mod buckets;
 mod changes;
+mod check;
 mod doubts;
 mod emergency;
 mod export;
@@ -70,6 +71,7 @@ async fn show(page: &Page<'_>, path: &str) -> Outcome {
         "buckets/delete" => bucket_settings::deletion_form(page).await,
         "files" => files::search(page).await,
         "files/versions" | "files/copy" => versions::show(page).await,
+        "files/check" => check::show(page).await,
         "files/folder" => folder::preview(page).await,
         "buckets/versioning" => buckets::versioning_form(page),
         "keys" => keys::list(page).await,

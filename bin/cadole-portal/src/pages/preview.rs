@@ -34,7 +34,7 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     let needs_freeze = restore.into.is_empty() && !page.is_frozen();
     let authors = Authors::read(page, Vec::from_iter(plan.files.iter().map(|file| file.author))).await?;
     let doubts = Doubts { page, files: &plan.files, counts: &counts, authors: &authors };
-    let obstacle = obstacle_to_copy(page, &restore, &plan, &counts);
+    let obstacle = obstacle(page, &restore, &plan, &counts);
     let fields = html! {
         @for field in FIELDS { (page.hidden(field)) }
         input type="hidden" name="versions" value=(counts.versions_read);
@@ -53,7 +53,7 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
         }
     };
     let buttons = html! {
-        @if needs_freeze { a.button.danger href=(page.url("emergency/freeze")) { (l.pick("Freeze the storage", "Geler le stockage")) } }
+        @if needs_freeze && obstacle.is_none() { a.button.danger href=(page.url("emergency/freeze")) { (l.pick("Freeze the storage", "Geler le stockage")) } }
         @else if obstacle.is_none() { button.danger[restore.removes_newer] { (l.pick("Start the restore", "Lancer la restauration")) } }
         a.button.secondary href=(choices) {
             (l.pick("Change my choices", "Modifier mes choix"))
@@ -93,8 +93,8 @@ pub(super) async fn lasting_rules(
     })
 }
 
-/// The reason why a copy would fail, or would make nothing.
-fn obstacle_to_copy(
+/// The reason why a restore would fail, or would bring nothing back.
+fn obstacle(
     page: &Page<'_>,
     restore: &Restore,
     plan: &PlanRestoreReply,
@@ -103,7 +103,10 @@ fn obstacle_to_copy(
     let l = page.language;
     let [bytes, versions] = overview::gauges(&page.tenant);
     if restore.into.is_empty() {
-        None
+        (plan.is_done && restore.matches_nothing(counts)).then_some(l.pick(
+            ("There is nothing to restore", "The bucket had no such file at that moment. Check the path, the date and the time."),
+            ("Il n’y a rien à restaurer", "Le compartiment ne contenait pas ces fichiers à ce moment. Vérifiez le chemin, la date et l’heure."),
+        ))
     } else if plan.is_done && counts.objects == 0 {
         Some(l.pick(
             ("There is nothing to copy", "The bucket had no such file at that moment, or did not exist. Check the date and the time."),

@@ -8,11 +8,11 @@ use proto::wire::portal_request::Call;
 use proto::wire::{Actor, PortalEmpty, PortalRestore, Restore, Task, TaskState};
 
 use super::authors::Authors;
-use super::{Page, buckets};
+use super::{Page, buckets, check};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
 use crate::language::{Language, tr, zoned};
-use crate::view::elements::{Tone, badge, name, table};
+use crate::view::elements::{Tone, action, badge, name, table};
 use crate::view::typed;
 use crate::web::response::{Outcome, redirect};
 
@@ -157,7 +157,7 @@ pub(super) async fn latest(page: &Page<'_>) -> Result<Markup, Failure> {
             @if restore.is_by_author() { small { (l.pick("Only the changes by:", "Seulement les modifications de :")) } }
             @for actor in &restore.authors { div { (authors.show_actor(page, Some(actor))) } }
         };
-        Some([subject, html! { (times[0]) }, html! { (times[1]) }, state(l, task)])
+        Some([subject, html! { (times[0]) }, html! { (times[1]) }, html! { (state(l, task)) (link_to_check(page, task, restore)) }])
     });
     Ok(html! {
         @if !restores.tasks.is_empty() {
@@ -207,11 +207,21 @@ fn instant_ms(local: DateTime, zone: &TimeZone) -> Option<u64> {
     zone.to_ambiguous_timestamp(local).earlier().ok()?.as_millisecond().try_into().ok()
 }
 
+fn link_to_check(page: &Page<'_>, task: &Task, restore: &Restore) -> Markup {
+    html! {
+        @if task.state() == TaskState::Done && page.has_authors() && page.restores_files() {
+            @let url = check::url(page, &check::of_restore(restore), &Default::default());
+            (action(&url, page.language.pick("Check that the files are back", "Vérifier que les fichiers sont rétablis"), &page.time(task.created_ms)))
+        }
+    }
+}
+
 fn state(l: Language, task: &Task) -> Markup {
     let counts = task.restored.as_ref().and_then(|progress| progress.counts.clone()).unwrap_or_default();
     let (tone, text) = match task.state() {
         TaskState::Done if task.reason.is_empty() && counts.edited == 0 => {
-            (Tone::Good, l.pick("Finished", "Terminée"))
+            // Only the check tells whether the files are back.
+            (Tone::Neutral, l.pick("Finished", "Terminée"))
         }
         TaskState::Done => {
             (Tone::Warning, l.pick("Finished, with exceptions", "Terminée, avec des réserves"))

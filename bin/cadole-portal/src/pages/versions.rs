@@ -12,7 +12,7 @@ use proto::wire::{
 
 use super::authors::Authors;
 use super::files::{key, url};
-use super::{Page, buckets, publishing};
+use super::{Page, buckets, check, publishing};
 use crate::gateways::unexpected;
 use crate::language::{tr, zoned};
 use crate::view::elements::{Tone, badge, facts, name, table};
@@ -118,11 +118,9 @@ pub(super) async fn restore(page: &Page<'_>) -> Outcome {
         ..Default::default()
     };
     page.change(Call::Undelete(undelete)).await?;
-    Ok(page.done_at(
-        &url(page, "files/versions", bucket, &key),
-        "The file is restored.",
-        "Le fichier est restauré.",
-    ))
+    let history = url(page, "files/versions", bucket, &key);
+    let success = || page.done_at(&history, "The file is restored.", "Le fichier est restauré.");
+    Ok(check::end(page, check::of_file(bucket, &key), success).await)
 }
 
 /// Leads to the page of the copy, which shows its name.
@@ -140,11 +138,14 @@ pub(super) async fn copy(page: &Page<'_>) -> Outcome {
         return Err(unexpected());
     };
     let made = made.versions.first().ok_or_else(unexpected)?;
-    Ok(page.done_at(
+    let success = || {
+        page.done_at(
         &url(page, "files/versions", page.entry("bucket"), &made.key),
         "The copy has the name below. Open it with your usual program, and delete it there when you no longer need it.",
         "La copie porte le nom ci-dessous. Ouvrez-la avec votre logiciel habituel, et supprimez-la quand elle ne vous sert plus.",
-    ))
+    )
+    };
+    Ok(check::end(page, check::of_file(page.entry("bucket"), &made.key), success).await)
 }
 
 /// The version 0 would stand for a whole folder.

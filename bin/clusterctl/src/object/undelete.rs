@@ -118,7 +118,7 @@ impl Later {
             activity = session.admin().await?.history(&selection.tenant.parse()?, as_of_ms).await?.activity;
         }
         let asked = wire::Restore { bucket: selection.bucket.clone(), as_of_ms, ..Default::default() };
-        Ok(restore::purged_versions(&asked, plan.complete_from_ms, &activity))
+        Ok(asked.purged_versions(plan.complete_from_ms, &activity))
     }
 
     fn tell_newer_keys(&self) {

@@ -159,7 +159,7 @@ impl Proposal {
         if restore.into.is_empty() {
             warnings.extend(warnings_of_history(&restore, &history, &authors));
         }
-        let purged = purged_versions(&restore, plan.complete_from_ms, &history.activity);
+        let purged = restore.purged_versions(plan.complete_from_ms, &history.activity);
         Ok(Self { restore, plan, authors, warnings, purged, named_max })
     }
 
@@ -170,13 +170,6 @@ impl Proposal {
             ..self.restore.clone()
         };
         Doubts { restore: &restore, files: &self.plan.files, authors: &self.authors }.to_lines(self.named_max)
-    }
-
-    /// Whether a restore of some keys finds none of them at its time.
-    fn matches_nothing(&self) -> bool {
-        let Self { restore, plan, .. } = self;
-        let lacks_earlier = plan.counts.existed == Some(0) && !restore.removes_newer;
-        !restore.prefix.is_empty() && (plan.counts.versions_read == 0 || lacks_earlier)
     }
 
     /// The check after the end of the task. A restore to a time does exactly as it is told, so it has no doubts of its own.
@@ -297,7 +290,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         session.format.print(&DryRunJson { plan: value }, || text);
         return Ok(ExitCode::SUCCESS);
     }
-    if proposal.matches_nothing() {
+    if proposal.restore.matches_nothing(&proposal.plan.counts) {
         session.format.print(&DryRunJson { plan: value }, || text);
         return Ok(outcome::end(&Outcome { is_empty: true, purged: proposal.purged, ..Outcome::default() }));
     }
@@ -431,23 +424,6 @@ async fn warnings(session: &Session, restore: &wire::Restore, plan: &Plan) -> an
         warnings.extend(lasting_rules(plan, &buckets));
     }
     Ok(warnings)
-}
-
-/// An upper bound of the versions that a restore needs, and that are purged. `None` if nothing of its time is purged.
-pub(crate) fn purged_versions(
-    restore: &wire::Restore,
-    complete_from_ms: u64,
-    activity: &[wire::Activity],
-) -> Option<u64> {
-    if restore.as_of_ms >= complete_from_ms {
-        return None;
-    }
-    let is_purged = |hour: &&wire::Activity| {
-        let is_selected =
-            restore.bucket.is_empty() || hour.bucket.is_empty() || hour.bucket == restore.bucket;
-        is_selected && hour.last_ms > restore.as_of_ms && hour.first_ms <= complete_from_ms
-    };
-    Some(activity.iter().filter(is_purged).map(|hour| hour.lost.unwrap_or_default().versions).sum())
 }
 
 /// The warnings about the alarm, about the preparation of the attack, and about honest work.

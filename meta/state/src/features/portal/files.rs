@@ -11,6 +11,7 @@ use crate::db::tx::{Tx, row};
 use crate::features::later_settings;
 use crate::features::portal::acts::check_no_restore;
 use crate::features::undelete::{self, History, find_deleted_since};
+use crate::guards::activity;
 use crate::sites::SiteLayer;
 use crate::tenants::quota::Usage;
 use crate::versions::ObjectEntry;
@@ -77,6 +78,30 @@ pub(super) fn plan_undelete(
     let replaces = current(kv, id, &path)?.map_or(0, |row| row.version);
     let versions = vec![wire::Restorable { key: path, version, size, modified_ms, replaces }];
     Ok(wire::FindDeletedReply { versions, ..Default::default() })
+}
+
+/// The part of a check that the metadata knows. The gateway reads the versions.
+pub(super) fn begin_check(
+    state: &SiteLayer,
+    kv: &dyn KvRead,
+    tenant: &TenantRow,
+    check: &wire::PortalCheck,
+) -> PortalResult<wire::PortalChecked> {
+    if !check.bucket.is_empty() {
+        state.bucket(&tenant.name, &check.bucket)?;
+    }
+    let complete_from_ms = state.complete_from_ms(&tenant.name);
+    if !(1..complete_from_ms).contains(&check.as_of_ms) {
+        return Ok(wire::PortalChecked::default());
+    }
+    // Earlier rows belong to a removed tenant of this name.
+    let activity = activity::evidence(kv, &tenant.name, check.as_of_ms.max(tenant.created_ms))?;
+    let asked =
+        wire::Restore { bucket: check.bucket.clone(), as_of_ms: check.as_of_ms, ..Default::default() };
+    Ok(wire::PortalChecked {
+        purged: asked.purged_versions(complete_from_ms, &activity),
+        ..Default::default()
+    })
 }
 
 /// Unlike an operator's undelete, this one stops at a freeze and at a quota, and its losses count.

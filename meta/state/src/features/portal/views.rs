@@ -17,7 +17,7 @@ use crate::db::error::{Result, invalid};
 use crate::db::tables as t;
 use crate::db::tx::{decode, for_each_row, row};
 use crate::features::portal::acts::{check_own_past, own_key};
-use crate::features::portal::files::{file_versions, plan_undelete};
+use crate::features::portal::files::{begin_check, file_versions, plan_undelete};
 use crate::features::portal::sessions::visit;
 use crate::features::portal::usage::usage_by_day;
 use crate::features::restore::plan_restore;
@@ -109,6 +109,7 @@ fn view(
         Call::FindFiles(find) => Answer::Files(Search::of_words(find)?.run(state, kv, tenant)?),
         Call::SearchFiles(search) => Answer::Files(Search::of_stems(search)?.run(state, kv, tenant)?),
         Call::CopyVersion(copy) => Answer::Restorable(copies::plan_copy(state, kv, &tenant.name, copy)?),
+        Call::Check(check) => Answer::Checked(begin_check(state, kv, tenant, check)?),
         Call::Authors(list) => Answer::Authors(authors::list_authors(state, kv, &tenant.name, &list.ids)?),
         Call::Changes(list) => Answer::Changes(authors::list_changes(state, kv, &tenant.name, list)?),
         Call::Losses(_) => Answer::Losses(authors::losses(state, kv, tenant, now)?),

@@ -1,0 +1,163 @@
+"""Operators follow docs/data-is-gone.md, and type only `clusterctl recover`. tests/tests/clusters/vault.rs runs each class."""
+
+import os
+import shutil
+
+from cases import setUpModule  # noqa: F401
+from record import CHOSEN, HEADERS, VERSIONED, Record, retention, tag_set
+from sites import NEEDS_APPROVAL, TENANT, TwoSites, eventually
+from tenant import Tenant, error_of
+
+UNREADABLE = 7
+RECOVER = "recover --from vault.toml --yes"
+BACKUP = "backups --key-file backup.key"
+# The alarm needs the loss of 100 versions.
+NOTES = [f"notes/{number}" for number in range(110)]
+
+
+class Towns(TwoSites):
+    def setUp(self):
+        super().setUp()
+        self.set_up_vault()
+        self.main.start_gateway(self.sealing_key)
+        self.keys, self.records = {}, {}
+
+    def move_in(self, name):
+        if name != TENANT:
+            self.main.ctl(f"tenant create {name}")
+        self.keys[name] = self.main.new_key(f"--tenant {name}")
+        self.records[name] = Record(Tenant(self.main, self.keys[name]))
+        return self.records[name]
+
+    def let_main_read_the_vault(self):
+        self.second.open_firewall()
+        self.second.grant("reader", "restore", "vault", to=self.main)
+
+    def check(self, site):
+        for name, record in self.records.items():
+            record.tenant = Tenant(site, self.keys[name])
+            self.assertEqual(record.differences(), [], name)
+
+
+def fill(record, numbers):
+    """Creates a bucket for each number. The buckets take turns in having object lock, versioning, and neither."""
+    for number in numbers:
+        bucket = f"bucket-{number}"
+        record.create_bucket(bucket, locked=number % 3 == 0)
+        if number % 3 == 1:
+            record.configure(bucket, bucket_versioning=VERSIONED)
+        record.put(bucket, "kept", 9000, ServerSideEncryption="AES256")
+        record.put(bucket, "edited", 100, {"state": "draft"})
+        record.put(bucket, "deleted", 6000)
+
+
+def work(record):
+    for bucket, settings in record.settings.items():
+        lock = retention("COMPLIANCE", 30) if "object_lock_configuration" in settings else {}
+        record.put(bucket, "edited", 7000, {"state": "voted"}, **lock, ContentType="text/csv")
+        record.put(bucket, "edited", 200, **lock, Metadata={"author": "clerk"})
+        record.tag(bucket, "kept", {"checked": "yes"})
+        record.delete(bucket, "deleted")
+        record.configure(bucket, bucket_tagging=tag_set({"owner": "town"}))
+
+
+class LostMetadata(Towns):
+    def test_three_tenants_with_twenty_buckets_are_back(self):
+        main, second = self.main, self.second
+        dijon, beaune = self.move_in(TENANT), self.move_in("beaune")
+        fill(dijon, range(6))
+        fill(beaune, range(5))
+        (main.dir / "backups").mkdir()
+        main.ctl("meta backup-key backup.key")
+        main.ctl(f"meta backup {BACKUP}")
+        fill(dijon, range(6, 8))
+        fill(beaune, range(5, 7))
+        fill(self.move_in("autun"), range(5))
+        for record in self.records.values():
+            work(record)
+        dijon.put_in_parts("bucket-0", "parts", {"kind": "full"}, **retention("COMPLIANCE", 60), ServerSideEncryption="AES256")
+        self.check(main)
+        second.pull()
+        # Only the disks have this put. It returns with a new id, and without its attributes.
+        dijon.put("bucket-2", "late", 70_000)
+        late = {**HEADERS, "Metadata": CHOSEN, "Tags": {}, "Body": dijon.latest("bucket-2", "late")["Body"]}
+        dijon.add("bucket-2", "late", late)
+        main.kill("meta-1", "s3-1")
+        shutil.rmtree(main.dir / "meta-1/data")
+
+        self.assertIn("--backups DIR", main.ctl("--timeout 2 recover", NEEDS_APPROVAL))
+        self.let_main_read_the_vault()
+        restored = main.ctl(f"--timeout 2 recover --backups {BACKUP} --server meta-1/meta.toml --yes", NEEDS_APPROVAL)
+        self.assertIn("clusterctl recover", restored)
+        main.restart()
+        self.assertIn("--from vault.toml", main.ctl("recover --yes", NEEDS_APPROVAL))
+        self.assertIn("return with their ids", main.ctl("recover --from vault.toml --dry-run"))
+        account = main.json(RECOVER)
+        main.start_gateway(self.sealing_key)
+        self.check(main)
+        self.assertEqual([(row["tenant"], row["salvaged"]) for row in account["tenants"]], [("autun", 0), ("beaune", 0), (TENANT, 1)])
+
+        self.assertRegex(main.ctl(RECOVER), "(?s)vault accept --source.*can be read")
+        self.check(main)
+        second.with_approval("vault accept --source")
+        second.pull()
+        self.assertNotIn("VAULT_CONFLICT", second.ctl("health", None))
+
+
+class LostDisks(Towns):
+    def test_locked_versions_keep_their_ids(self):
+        main, second = self.main, self.second
+        record = self.move_in(TENANT)
+        record.create_bucket("backups", locked=True)
+        for size in [600_000, 9000, 100]:
+            record.put("backups", "daily", size, **retention("COMPLIANCE", 30))
+        record.put_in_parts("backups", "full", **retention("COMPLIANCE", 30), ServerSideEncryption="AES256")
+        self.check(main)
+        second.pull()
+        record.create_bucket("share")
+        record.tenant.put("share", "uncopied", os.urandom(600_000))
+        main.kill("node-1")
+        for disk in main.dir.glob("node-1/disk-[01]"):
+            shutil.rmtree(disk)
+            disk.mkdir()
+        main.start_daemons("node-1")
+        eventually("puts succeed", lambda: not error_of(record.tenant.put, bucket="share", key="probe", body=os.urandom(9000)))
+        record.tenant.s3.delete_object(Bucket="share", Key="probe")
+        main.ctl("prove", UNREADABLE)
+
+        self.let_main_read_the_vault()
+        self.assertRegex(main.ctl(f"--timeout 3 {RECOVER}", UNREADABLE), "lost +dijon: .*uncopied")
+        record.tenant.s3.delete_object(Bucket="share", Key="uncopied")
+        self.check(main)
+        main.ctl(RECOVER)
+        # The deleted version would stay unreadable during its grace period.
+        main.with_approval(f"tenant purge {TENANT}")
+        main.retry("prove")
+
+
+class AttackAndFire(Towns):
+    def test_only_the_changes_of_the_intruder_are_left_out(self):
+        main, second = self.main, self.second
+        dijon, beaune = self.move_in(TENANT), self.move_in("beaune")
+        fill(dijon, range(3))
+        fill(beaune, range(3))
+        for note in NOTES:
+            dijon.put("bucket-2", note, 20)
+        second.pull()
+        stolen = main.new_key()
+        intruder = Tenant(main, stolen)
+        for note in NOTES:
+            intruder.put("bucket-2", note, b"encrypted")
+        for record in self.records.values():
+            work(record)
+        second.pull()
+        main.destroy()
+
+        self.assertIn("--source-is-lost", second.ctl("recover --yes", NEEDS_APPROVAL))
+        plan = second.ctl("recover --source-is-lost --yes", NEEDS_APPROVAL)
+        self.assertRegex(plan, f"(?s)without the changes by.*{stolen[0]}.*clusterctl approve")
+        second.approve()
+        second.ctl("recover --source-is-lost --yes")
+        second.start_gateway(self.sealing_key)
+        self.check(second)
+        self.assertIsNotNone(error_of(Tenant(second, stolen).put, bucket="bucket-2", key="again", body=b""))
