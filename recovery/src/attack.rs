@@ -127,7 +127,8 @@ impl<E: Env> Guide<E> {
         for undo in &mut attacks {
             progress(&format!("planning the restore of tenant {}", undo.tenant));
             // A newer version may be the only one of its key that is left.
-            undo.removes_newer &= undo.as_of_ms >= self.ledger(&undo.tenant).await?.complete_from_ms;
+            let is_purged = undo.as_of_ms < self.ledger(&undo.tenant).await?.complete_from_ms;
+            undo.removes_newer &= !is_purged;
             let counts = self.plan_undo(undo).await?.counts;
             plan.push(format!(
                 "{}: undo the changes by {} since {}: {} return, and {} get a grace period",
@@ -137,6 +138,12 @@ impl<E: Env> Guide<E> {
                 count(counts.objects, "object"),
                 count(counts.removed_versions, "version"),
             ));
+            if is_purged && self.vault.is_some() {
+                plan.push(format!(
+                    "{}: the versions that are purged here return from the vault, with their locks",
+                    undo.tenant
+                ));
+            }
             plan.push(format!("{}: for the whole plan, add --dry-run to: {}", undo.tenant, undo.command()));
         }
         let finding =

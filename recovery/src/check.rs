@@ -54,7 +54,13 @@ impl<E: Env> Guide<E> {
             if ledger.alarm.is_some() && ledger.suspects.is_empty() {
                 account.doubt(format!("its alarm names no suspect: clusterctl tenant incident {name}"));
             }
-            if account.is_frozen {
+            let (salvaged, is_frozen) = (account.salvaged, account.is_frozen);
+            if salvaged > 0 {
+                self.account.advise(format!(
+                    "tell {name} that the objects with the user metadata cadole-salvaged have lost their own locks and tags"
+                ));
+            }
+            if is_frozen {
                 self.account
                     .advise(format!("when its data and its keys are safe: clusterctl tenant thaw {name}"));
             }

@@ -102,7 +102,12 @@ impl<E: Env> Guide<E> {
             let undo = advised_undo(vault, &gap.vault, tenant).await.map_err(Error::of_vault)?;
             self.attacks.extend(undo.map(|undo| (tenant.to_owned(), undo)));
         }
-        if source.cluster_id != status.cluster_id || source.restoration != restoration {
+        if source.cluster_id != status.cluster_id {
+            self.account.advise(
+                "give the vault's puller the addresses and a reader's certificate of this cluster, and let it try once; then type \
+                 `clusterctl vault accept --source` at the vault",
+            );
+        } else if source.restoration != restoration {
             self.account
                 .advise("at the vault, type `clusterctl vault accept --source`, so that the copying goes on");
         }

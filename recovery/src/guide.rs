@@ -111,7 +111,7 @@ impl fmt::Display for ByHand {
                 }
                 f.write_str(
                     ". If the main site still has its disks, type this command there. If it is lost, disconnect it, and add \
-                     --source-is-lost: this site then serves the tenants",
+                     --source-is-lost: this site then serves the tenants. Add that, too, if this site had taken over before its metadata was restored",
                 )
             }
             Self::Approve(number) => write!(f, "a second operator has to type `clusterctl approve {number}`"),
@@ -214,6 +214,8 @@ pub struct Guide<E: Env> {
     pub(crate) attacks: BTreeMap<String, Restore>,
     /// `None` if the metadata is not older than the vault.
     pub(crate) gap: Option<Gap>,
+    /// The settings and keys that the cluster has not taken back.
+    pub(crate) refusals: u64,
     stage: Stage,
 }
 
@@ -221,7 +223,7 @@ impl<E: Env> Guide<E> {
     /// `site` has the certificate of an operator, and `vault` that of a reader. This sends no request.
     pub fn new(site: Cluster<E>, vault: Option<Cluster<E>>, options: Options) -> Self {
         let (account, attacks) = Default::default();
-        Self { site, vault, options, account, attacks, gap: None, stage: Stage::Site }
+        Self { site, vault, options, account, attacks, gap: None, refusals: 0, stage: Stage::Site }
     }
 
     /// The result so far.

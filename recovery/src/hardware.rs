@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use env::{Clock, Env};
 use proto::DiskId;
-use proto::wire::{Duty, GetStatusReply, Health};
+use proto::wire::{DiskStatus, Duty, GetStatusReply, Health};
 
 use crate::guide::{ByHand, Error, Guide, Next, Progress};
 
@@ -33,7 +33,12 @@ fn is_settled(status: &GetStatusReply) -> bool {
     let nodes =
         status.nodes.iter().filter(|it| it.node.as_ref().is_some_and(|node| node.health() != Health::Down));
     let mut disks = status.disks.iter().flat_map(|it| &it.disk);
-    nodes.into_iter().all(|it| it.heard_ms_ago.is_some())
+    // The shards from the vault need the new places of the slots.
+    let is_leaving =
+        |it: &DiskStatus| it.slots > 0 && it.disk.as_ref().is_some_and(|disk| disk.duty() == Duty::Failed);
+    let is_moving = status.groups_unreadable > 0 && status.disks.iter().any(is_leaving);
+    !is_moving
+        && nodes.into_iter().all(|it| it.heard_ms_ago.is_some())
         && disks.all(|disk| disk.health() != Health::Suspect)
 }
 
@@ -44,10 +49,12 @@ fn obstacle(status: &GetStatusReply) -> Option<ByHand> {
     let mut down = Vec::new();
     for entry in status.disks.iter().filter(|entry| entry.slots > 0) {
         let disk = entry.disk.clone().unwrap_or_default();
-        if disk.health() == Health::Down
-            && disk.duty() == Duty::Unspecified
-            && !status.disks_out.contains(&disk.id)
-        {
+        // The slots of an unreadable group wait for their disks until an operator gives these up.
+        let is_awaited = status.groups_unreadable > 0 || !status.disks_out.contains(&disk.id);
+        let mut nodes = status.nodes.iter().flat_map(|it| &it.node);
+        let is_down = disk.health() == Health::Down
+            || nodes.any(|node| node.id == disk.node && node.health() == Health::Down);
+        if is_down && disk.duty() == Duty::Unspecified && is_awaited {
             down.push(DiskId(disk.id));
         }
     }

@@ -23,6 +23,7 @@ impl<E: Env> Guide<E> {
         tenant: &TenantGap,
     ) -> Result<(), Error> {
         let of = Collection::new(tenant.name.as_str(), "");
+        let refusals = self.refusals;
         if self.recovered_ms(&of).await?.is_none() {
             self.site.admin().create_tenant(&tenant.name).await?;
         }
@@ -64,9 +65,12 @@ impl<E: Env> Guide<E> {
                 })
                 .await?;
         }
-        self.site
-            .ask(wire::ReturnVersions { command_id: self.site.command_id(), is_complete: true, ..order })
-            .await?;
+        // Without the mark, the next guide tries the refused changes again, and names them if they still fail.
+        if self.refusals == refusals {
+            self.site
+                .ask(wire::ReturnVersions { command_id: self.site.command_id(), is_complete: true, ..order })
+                .await?;
+        }
         Ok(())
     }
 
@@ -79,6 +83,7 @@ impl<E: Env> Guide<E> {
     ) -> Result<(), Error> {
         match result {
             Err(client::Error::Refused(failure)) => {
+                self.refusals += 1;
                 self.account.of(tenant).doubt(format!("{subject} has not returned: {}", failure.message));
                 Ok(())
             }
@@ -150,7 +155,7 @@ impl<E: Env> Guide<E> {
             let subject = format!("access key {}", key.id);
             let found = present.remove(&key.id);
             if found.is_none() {
-                let added = admin.add_access_key(key.clone().into_new()).await;
+                let added = admin.add_access_key(self.resealed(key.clone().into_new()).await).await;
                 let is_refused = added.is_err();
                 self.note(name, &subject, added)?;
                 if is_refused {
@@ -178,6 +183,15 @@ impl<E: Env> Guide<E> {
             self.note(name, &format!("the removal of access key {}", key.id), deleted)?;
         }
         Ok(())
+    }
+
+    /// A rebuilt site may have another sealing key. If the operator's file cannot help, the cluster judges the key as it is.
+    async fn resealed(&self, key: AccessKey) -> AccessKey {
+        let Some(ring) = &self.options.sealing else { return key };
+        match (ring.open_secret(&key), ring.current_key(&self.site).await) {
+            (Ok(secret), Ok(current)) => current.seal_secret(self.site.env().rng(), key, &secret),
+            _ => key,
+        }
     }
 
     /// The versions under a key that cannot be had stay missing, and the account names them.

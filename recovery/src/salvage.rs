@@ -29,7 +29,7 @@ impl<E: Env> Guide<E> {
             time(last.state_ms)
         );
         let plan = vec![
-            "the puts of more than 4 KiB that no backup and no vault has return, with new ids and without their attributes".to_owned(),
+            "the puts of more than 4 KiB that no backup and no vault has return, with new ids, and without their locks, tags and metadata".to_owned(),
             "they get the default retention of their bucket, which nobody can undo in COMPLIANCE mode".to_owned(),
             "a scrub repairs the slots that have moved since the backup".to_owned(),
         ];

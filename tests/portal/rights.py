@@ -37,7 +37,8 @@ class Town:
             *["buckets/new", "buckets/versioning?name=files", "keys/new", f"keys/replace?id={key}", f"keys/remove?id={key}"],
             *["people/invite", f"people/remove?id={person}", "emergency/preview", "emergency/restore"],
             *[f"buckets/{page}?name=files" for page in ["settings", "keep", "cors", "public", "routine", "delete"]],
-            *[lost, lost.replace("versions", "copy"), "files/folder?bucket=files", f"history/author?id={author}", "emergency/undo"],
+            *[lost, lost.replace("versions", "copy"), "files/folder?bucket=files", "files/check?bucket=files"],
+            *[f"history/author?id={author}", "emergency/undo"],
         ]
         self.pages = MEMBERS_PAGES + self.administrators_pages
         self.forms = {

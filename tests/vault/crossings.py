@@ -4,7 +4,7 @@ import os
 import shutil
 
 from cases import WithTenant, setUpModule  # noqa: F401
-from sites import FAILED, PROBLEM, TENANT, eventually
+from sites import FAILED, PROBLEM, TENANT, UNREADABLE, eventually
 from tenant import Tenant, error_of
 
 RESTORE = "vault restore share --from vault.toml --yes"
@@ -65,7 +65,8 @@ class LostDisks(WithShare):
             disk.mkdir()
         main.start_daemons("node-1")
         eventually("puts succeed", lambda: not error_of(self.at_main.put, bucket="share", key="later", body=body))
-        done = main.json(f"--timeout 3 {RESTORE}")
+        # The vault lacks `uncopied`, so that object stays unreadable.
+        done = main.json(f"--timeout 3 {RESTORE}", UNREADABLE)
         self.assertEqual([done["objects"], done["unreadable"], done["equal"]], [1, 1, 1])
         self.assertEqual(self.read(self.at_main, "copied"), body)
 

@@ -5,10 +5,9 @@ import shutil
 
 from cases import setUpModule  # noqa: F401
 from record import CHOSEN, HEADERS, VERSIONED, Record, retention, tag_set
-from sites import NEEDS_APPROVAL, TENANT, TwoSites, eventually
+from sites import NEEDS_APPROVAL, TENANT, UNREADABLE, TwoSites, eventually
 from tenant import Tenant, error_of
 
-UNREADABLE = 7
 RECOVER = "recover --from vault.toml --yes"
 BACKUP = "backups --key-file backup.key"
 # The alarm needs the loss of 100 versions.
@@ -67,6 +66,7 @@ class LostMetadata(Towns):
         dijon, beaune = self.move_in(TENANT), self.move_in("beaune")
         fill(dijon, range(6))
         fill(beaune, range(5))
+        second.pull()
         (main.dir / "backups").mkdir()
         main.ctl("meta backup-key backup.key")
         main.ctl(f"meta backup {BACKUP}")
@@ -126,6 +126,9 @@ class LostDisks(Towns):
         main.ctl("prove", UNREADABLE)
 
         self.let_main_read_the_vault()
+        self.assertIn("clusterctl disk fail", main.ctl(RECOVER, NEEDS_APPROVAL))
+        for disk in [1, 2]:
+            main.ctl(f"disk fail {disk} --no-wait --yes")
         self.assertRegex(main.ctl(f"--timeout 3 {RECOVER}", UNREADABLE), "lost +dijon: .*uncopied")
         record.tenant.s3.delete_object(Bucket="share", Key="uncopied")
         self.check(main)
@@ -155,7 +158,8 @@ class AttackAndFire(Towns):
 
         self.assertIn("--source-is-lost", second.ctl("recover --yes", NEEDS_APPROVAL))
         plan = second.ctl("recover --source-is-lost --yes", NEEDS_APPROVAL)
-        self.assertRegex(plan, f"(?s)without the changes by.*{stolen[0]}.*clusterctl approve")
+        self.assertRegex(plan, f"without the changes by.*{stolen[0]}")
+        self.assertIn("clusterctl approve", plan)
         second.approve()
         second.ctl("recover --source-is-lost --yes")
         second.start_gateway(self.sealing_key)

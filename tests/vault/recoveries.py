@@ -15,10 +15,10 @@ from time import sleep
 
 from botocore.handlers import disable_signing
 
-from sites import FAILED, NEEDS_APPROVAL, Site, TwoSites, create_network, eventually
+from sites import FAILED, NEEDS_APPROVAL, UNREADABLE, Site, TwoSites, create_network, eventually
 from tenant import Tenant, error_of
 
-NOT_FOUND, MISSING = 3, 7
+NOT_FOUND = 3
 # A client reuses a write lease for this long: `KEPT_FOR` in client/src/leases.rs.
 LEASE_KEPT_S = 1
 SHARE = {"Bucket": "share"}
@@ -717,7 +717,7 @@ class ExactRestore(FromVault):
         self.restore(customer, "share --into drill --without-locks")
         customer.ctl("bucket rm drill --with-objects --yes")
         later = customer.put("a", NEW, **retention("COMPLIANCE", 1))
-        self.assertIn("because of a lock", self.restore(customer, status=MISSING))
+        self.assertIn("because of a lock", self.restore(customer, status=UNREADABLE))
         self.assertEqual(customer.head("a")["VersionId"], later)
 
     def test_versioning(self):
@@ -793,7 +793,7 @@ class ExactRestore(FromVault):
         customer.delete(*KEYS)
         customer.publish()
         self.assertRegex(self.restore(customer, status=FAILED), "(?s)public access.*--apply-later-settings")
-        self.assertIn("public access", self.restore(customer, "--apply-later-settings"))
+        self.assertIn("this will be public", self.restore(customer, "--apply-later-settings"))
         self.assertEqual(customer.public_keys(), ["a", "b"])
         customer.ctl("bucket rm share --with-objects --yes")
         self.restore(customer)

@@ -20,7 +20,7 @@ from processes import DEADLINE_S, Processes, eventually
 META, NODE, GATEWAY, SECOND_NODE = 7101, 7102, 7103, 7104
 TENANT = "dijon"
 # Exit statuses of clusterctl.
-FAILED, PROBLEM, NEEDS_APPROVAL = 1, 4, 6
+FAILED, PROBLEM, NEEDS_APPROVAL, UNREADABLE = 1, 4, 6, 7
 
 
 def run(line, status=0, **options):

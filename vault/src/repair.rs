@@ -248,7 +248,8 @@ impl<E: Env> Repair<E> {
                     .is_none();
             if !is_readable && !rewrite.has_places() {
                 return Err(Error::Unreadable(format!(
-                    "too many disks of group {group} are down: start them, or replace them"
+                    "too many disks of group {group} are down: start them, or give them up with `clusterctl disk fail ID --no-wait`, and \
+                     repeat this command when their slots have moved"
                 )));
             }
             targets.push(Target {

@@ -32,7 +32,7 @@ pub(crate) struct Arguments {
     tenant_as_of: Vec<(TenantName, Timestamp)>,
     /// With --tenant-as-of: leave out only the later changes of this access key, certificate or member. May be repeated.
     #[arg(long, value_name = "TENANT=AUTHOR", value_parser = parse_pair, requires = "tenant_as_of")]
-    leave_out: Vec<(TenantName, String)>,
+    tenant_leave_out: Vec<(TenantName, String)>,
     /// After an attack: leave out the access keys of the source.
     #[arg(long)]
     without_access_keys: bool,
@@ -140,10 +140,10 @@ async fn tenant_times(
         arguments.tenant_as_of.is_empty() || vault.records_decisions(),
         "--tenant-as-of needs level 5: type `clusterctl upgrade finalize`"
     );
-    for (tenant, _) in &arguments.leave_out {
+    for (tenant, _) in &arguments.tenant_leave_out {
         ensure!(
             arguments.tenant_as_of.iter().any(|(other, _)| other == tenant),
-            "--leave-out needs the time at which the attack began: add --tenant-as-of {tenant}=TIME"
+            "--tenant-leave-out needs the time at which the attack began: add --tenant-as-of {tenant}=TIME"
         );
     }
     let mut tenants = Vec::<TenantTime>::new();
@@ -159,7 +159,7 @@ async fn tenant_times(
             earlier.points.keys().any(|of| of.tenant == name),
             "tenant {tenant} has no recovery point of that time: `clusterctl --tenant {tenant} vault points BUCKET` lists them"
         );
-        let words = arguments.leave_out.iter().filter(|(other, _)| other == tenant);
+        let words = arguments.tenant_leave_out.iter().filter(|(other, _)| other == tenant);
         let words = Vec::from_iter(words.map(|(_, word)| word.clone()));
         let mut authors = Vec::new();
         if !words.is_empty() {

@@ -14,7 +14,7 @@
 //! elsewhere. The row of a disk that never returns stays. It does no harm: only that disk gets no slot of the group meanwhile.
 
 use env::StorageError;
-use placement::{Cause, Group, Health, Slot, SlotState, tolerance};
+use placement::{AdminState, Cause, Group, Health, Slot, SlotState, tolerance};
 use proto::{DiskId, GroupId, SlotIndex, Timestamp};
 use state::MetaState;
 use state::map::work::assign::{can_be_made, spare};
@@ -106,6 +106,24 @@ fn is_endangered(state: &MetaState, conditions: &DiskConditions, group: &Group) 
     group.slots.iter().any(is_lost) && spare(state, group) == Some(0)
 }
 
+/// Whether an operator has said that the disk will not return.
+fn is_given_up(state: &MetaState, disk: DiskId) -> bool {
+    let is_failed = state.map().disks().get(&disk).is_some_and(|disk| disk.duty == AdminState::Failed);
+    is_failed && state.map().disk_health(disk) == Health::Down
+}
+
+/// Whether the group stays unreadable even if all disks return that were not given up. Only a vault can then give its shards back,
+/// and they need new places for that.
+fn is_beyond_repair(state: &MetaState, group: &Group) -> bool {
+    let may_return = |slot: &Slot| match slot.state {
+        SlotState::Whole => !is_given_up(state, slot.disk),
+        SlotState::Rebuilding { source } => source.is_some_and(|source| !is_given_up(state, source)),
+    };
+    let slots =
+        group.indexed_slots().filter(|(_, slot)| may_return(slot)).map(|(index, _)| 1_u32 << index.0).sum();
+    state.map().profiles().get(&group.profile).is_some_and(|profile| !profile.can_read(slots))
+}
+
 fn candidate<'a>(
     round: &Round<'a>,
     disk: DiskId,
@@ -122,7 +140,10 @@ fn candidate<'a>(
         Some(source) if map.disk_health(source) != Health::Down => true,
         // The source has the older shards, too, and may return soon.
         Some(source) if !must_leave(state, conditions, source, group) => false,
-        _ => can_be_made(state, round.kv, group)?,
+        _ => {
+            can_be_made(state, round.kv, group)?
+                || (is_given_up(state, disk) && is_beyond_repair(state, group))
+        }
     };
     if !may_go {
         return Ok(None);

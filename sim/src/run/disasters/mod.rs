@@ -43,7 +43,7 @@ const COMMANDS_MAX: usize = 12;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Disaster {
     Attack,
-    /// Two nodes of four are lost, which is more than the code tolerates.
+    /// One node more is lost than the code tolerates.
     Disks,
     Metadata,
     /// Nothing follows it, since the second site has no vault.
@@ -247,8 +247,17 @@ impl Drill {
             Disaster::Disks => {
                 self.lacks_disks = true;
                 self.towns.oracle.may_lack_puts = true;
-                let first = self.draws.index(3);
-                main.nodes()[first..first + 2].iter().for_each(|node| switch_off(&node.process));
+                // Few groups have data, so a drawn extent chooses the nodes.
+                let metadata = crate::world::oracle::metadata(&main)?;
+                let extents = metadata.committed();
+                let slots = &extents[self.draws.index(extents.len())].group.slots;
+                for slot in &slots[..=main.plan.profile.m as usize] {
+                    let id = metadata.machine.map().disks()[&slot.disk].node;
+                    main.nodes()
+                        .iter()
+                        .filter(|node| node.id == id)
+                        .for_each(|node| switch_off(&node.process));
+                }
             }
             Disaster::Metadata => {
                 // Without an answer from the cluster, the command advises exactly this.
@@ -347,7 +356,13 @@ impl Drill {
                     }
                 }
             }
-            Verdict::Incomplete => world.probe("a recovery named lost versions"),
+            Verdict::Incomplete => {
+                world.probe("a recovery named lost versions");
+                // The operator has taken each step, so only the lack of a copy excuses an unreadable version.
+                let mut unreadable = account.tenants.values().flat_map(|it| &it.outcome.read.examples);
+                let unexcused = unreadable.find(|it| !it.reason.contains("the vault has no copy"));
+                ensure!(unexcused.is_none(), "a version was not repaired: {unexcused:?}");
+            }
             Verdict::InDoubt | Verdict::NothingFound => world.probe("a recovery named doubts"),
         }
         for tenant in account.tenants.values() {
