@@ -10,13 +10,14 @@ use proto::wire::{self, Collection, TaskKind};
 
 use crate::guide::{Error, Guide, Next, Progress, Step, Work, time};
 
-/// The salvage may have brought an attack back if it has replaced this many objects of a tenant, and a tenth of them.
+/// The salvage may have brought an attack back if it has put this many objects of a tenant, and a tenth of them.
 const SUSPICIOUS_MIN: u64 = 10;
 
 /// The salvaged puts of one tenant that somebody may have to look at.
 #[derive(Default)]
 struct Tally {
-    replaced: u64,
+    /// This includes the work of earlier runs, so that a repeated command ends with the same doubt.
+    back: u64,
     suspect: u64,
     open_ends: u64,
 }
@@ -69,10 +70,10 @@ impl<E: Env> Guide<E> {
             }
             let Some(tally) = tallies.get(&tenant.name) else { continue };
             let salvage = format!("clusterctl --tenant {} meta salvage", tenant.name);
-            if tally.replaced >= SUSPICIOUS_MIN.max(tenant.objects / 10) {
+            if tally.back >= SUSPICIOUS_MIN.max(tenant.objects / 10) {
                 account.doubt(format!(
-                    "puts from the disks have replaced {}, and the shards do not tell who wrote them: have the owner look at some",
-                    count(tally.replaced, "object")
+                    "{} came back from the disks, and the shards do not tell who wrote them: have the owner look at some",
+                    count(tally.back, "put")
                 ));
             }
             if tally.suspect > 0 {
@@ -97,11 +98,10 @@ impl<E: Env> Guide<E> {
         let reason = match fate {
             Fate::Superseded | Fate::Exists | Fate::OfRemovedTenant => return,
             Fate::NoBucket if is_deleted => return,
-            Fate::TakenBack { replaces } => {
-                tally.replaced += u64::from(*replaces);
+            Fate::TakenBack { .. } | Fate::AlreadyBack => {
+                tally.back += 1;
                 return self.account.of(&of.tenant).salvaged += 1;
             }
-            Fate::AlreadyBack => return self.account.of(&of.tenant).salvaged += 1,
             Fate::Rebuilt => return self.account.of(&of.tenant).repaired += 1,
             Fate::Suspect => return tally.suspect += 1,
             Fate::OpenEnd => return tally.open_ends += 1,

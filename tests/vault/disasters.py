@@ -5,7 +5,7 @@ import shutil
 
 from cases import setUpModule  # noqa: F401
 from record import CHOSEN, HEADERS, VERSIONED, Record, retention, tag_set
-from sites import NEEDS_APPROVAL, TENANT, UNREADABLE, TwoSites, eventually
+from sites import FAILED, NEEDS_APPROVAL, TENANT, UNREADABLE, TwoSites, eventually
 from tenant import Tenant, error_of
 
 RECOVER = "recover --from vault.toml --yes"
@@ -27,6 +27,12 @@ class Towns(TwoSites):
         self.keys[name] = self.main.new_key(f"--tenant {name}")
         self.records[name] = Record(Tenant(self.main, self.keys[name]))
         return self.records[name]
+
+    def copy_and_spare(self, *names):
+        """These tenants are so small that their ordinary work would pass for a mass change."""
+        self.second.pull()
+        for name in names:
+            self.second.with_approval(f"vault accept {name} --alarm-percent 0")
 
     def let_main_read_the_vault(self):
         self.second.open_firewall()
@@ -66,7 +72,7 @@ class LostMetadata(Towns):
         dijon, beaune = self.move_in(TENANT), self.move_in("beaune")
         fill(dijon, range(6))
         fill(beaune, range(5))
-        second.pull()
+        self.copy_and_spare(TENANT, "beaune")
         (main.dir / "backups").mkdir()
         main.ctl("meta backup-key backup.key")
         main.ctl(f"meta backup {BACKUP}")
@@ -80,7 +86,7 @@ class LostMetadata(Towns):
         second.pull()
         # Only the disks have this put. It returns with a new id, and without its attributes.
         dijon.put("bucket-2", "late", 70_000)
-        late = {**HEADERS, "Metadata": CHOSEN, "Tags": {}, "Body": dijon.latest("bucket-2", "late")["Body"]}
+        late = {**HEADERS, "Metadata": CHOSEN, "FirstPart": CHOSEN, "Tags": {}, "Body": dijon.latest("bucket-2", "late")["Body"]}
         dijon.add("bucket-2", "late", late)
         main.kill("meta-1", "s3-1")
         shutil.rmtree(main.dir / "meta-1/data")
@@ -99,9 +105,28 @@ class LostMetadata(Towns):
 
         self.assertRegex(main.ctl(RECOVER), "(?s)vault accept --source.*can be read")
         self.check(main)
+        second.pull(FAILED)
         second.with_approval("vault accept --source")
         second.pull()
         self.assertNotIn("VAULT_CONFLICT", second.ctl("health", None))
+
+    def test_a_rebuilt_site_with_another_sealing_key_gets_everything(self):
+        main = self.main
+        record = self.move_in(TENANT)
+        fill(record, range(3))
+        work(record)
+        self.check(main)
+        self.second.pull()
+        main.destroy()
+        main.install()
+        main.ctl("s3 sealing-key create new.key")
+        main.start_gateway(main.dir / "new.key")
+        main.kill("s3-1")
+        self.let_main_read_the_vault()
+        main.ctl(f"s3 sealing-key merge {self.sealing_key}")
+        self.assertIn("reader's certificate of this cluster", main.ctl(RECOVER))
+        main.start_gateway(self.sealing_key)
+        self.check(main)
 
 
 class LostDisks(Towns):
@@ -134,7 +159,7 @@ class LostDisks(Towns):
         self.check(main)
         main.ctl(RECOVER)
         # The deleted version would stay unreadable during its grace period.
-        main.with_approval(f"tenant purge {TENANT}")
+        main.ctl(f"tenant purge {TENANT} --yes")
         main.retry("prove")
 
 
@@ -146,7 +171,7 @@ class AttackAndFire(Towns):
         fill(beaune, range(3))
         for note in NOTES:
             dijon.put("bucket-2", note, 20)
-        second.pull()
+        self.copy_and_spare("beaune")
         stolen = main.new_key()
         intruder = Tenant(main, stolen)
         for note in NOTES:
@@ -163,5 +188,8 @@ class AttackAndFire(Towns):
         second.approve()
         second.ctl("recover --source-is-lost --yes")
         second.start_gateway(self.sealing_key)
+        # A vault does not know who has changed a setting, so the attacked tenant has those from before the attack.
+        for settings in dijon.settings.values():
+            del settings["bucket_tagging"]
         self.check(second)
         self.assertIsNotNone(error_of(Tenant(second, stolen).put, bucket="bucket-2", key="again", body=b""))

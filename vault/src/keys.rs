@@ -51,7 +51,15 @@ pub async fn rewrapped<E: Env>(
     key: &TenantKey,
 ) -> Result<TenantKey, KeyError> {
     let current_key = ring.current_key(cluster).await?;
-    current_key.reseal_tenant_key(cluster.env().rng(), &ring.with_retired(), tenant.as_str(), key)
+    let (rng, ring) = (cluster.env().rng(), ring.with_retired());
+    // A vault takes a second wrap by the same sealing key for a forgery, so a wrap that fits stays as it is.
+    if let Some(wrap) = key.wrap_by(current_key.id().0) {
+        let kept = TenantKey::new(key.id, wrap.clone());
+        if current_key.reseal_tenant_key(rng, &ring, tenant.as_str(), &kept).is_ok() {
+            return Ok(kept);
+        }
+    }
+    current_key.reseal_tenant_key(rng, &ring, tenant.as_str(), key)
 }
 
 /// Adds a [rewrapped] key to the cluster.
