@@ -71,7 +71,7 @@ impl<E: Env> Guide<E> {
                 gap.point(&Collection::new(&undo.tenant, ""))
                     .is_some_and(|point| point.source_ms > undo.as_of_ms)
             });
-            if !is_stale && self.ledger(&undo.tenant).await?.frozen.is_none() {
+            if !is_stale && !self.is_stopped(&undo).await? {
                 attacks.push(undo);
             }
         }
@@ -80,13 +80,30 @@ impl<E: Env> Guide<E> {
         }
         let finding = format!("the alarm reports an attack on {}", count(attacks.len() as u64, "tenant"));
         let line = |undo: &Restore| {
-            format!("{}: freeze the tenant, and suspend {}; a thaw ends that", undo.tenant, authors(undo))
+            format!(
+                "{}: freeze the tenant until you thaw it, and suspend the access keys among {}",
+                undo.tenant,
+                authors(undo)
+            )
         };
         Ok(Some(Next::Step(Step {
             finding,
             plan: attacks.iter().map(line).collect(),
             work: Work::Freeze(attacks),
         })))
+    }
+
+    /// A freeze alone leaves the intruder his reads.
+    async fn is_stopped(&self, undo: &Restore) -> Result<bool, Error> {
+        let keys = self.suspected_keys(undo).await?;
+        Ok(self.ledger(&undo.tenant).await?.frozen.is_some() && keys.iter().all(|key| key.suspended_ms > 0))
+    }
+
+    /// The access keys of the suspects that nobody has removed yet.
+    async fn suspected_keys(&self, undo: &Restore) -> Result<Vec<wire::AccessKey>, Error> {
+        let mut keys = self.site.admin().access_keys(Some(&undo.tenant.parse()?)).await?;
+        keys.retain(|key| undo.authors.iter().any(|actor| actor.access_key == key.id));
+        Ok(keys)
     }
 
     pub(crate) async fn stop_attacks(&self, attacks: &[Restore]) -> Result<(), Error> {
@@ -160,6 +177,18 @@ impl<E: Env> Guide<E> {
         for undo in attacks {
             progress(&format!("restoring tenant {}", undo.tenant));
             self.undo(undo.clone()).await?;
+            for key in self.suspected_keys(undo).await? {
+                self.account.advise(format!(
+                    "give its program a new key, and remove the stolen one: clusterctl s3 key rm {}",
+                    key.id
+                ));
+            }
+            if self.vault.is_some() {
+                self.account.advise(format!(
+                    "if the vault has an alarm, too, end it there once the owner has checked the data: clusterctl vault accept {}",
+                    undo.tenant
+                ));
+            }
             let ledger = self.ledger(&undo.tenant).await?;
             if undo.as_of_ms < ledger.complete_from_ms && !self.undo_from_vault(&ledger).await? {
                 let account = self.account.of(&undo.tenant);

@@ -55,6 +55,11 @@ impl<E: Env> Guide<E> {
                 account.doubt(format!("its alarm names no suspect: clusterctl tenant incident {name}"));
             }
             let (salvaged, is_frozen) = (account.salvaged, account.is_frozen);
+            if account.outcome.read.unreadable > 0 && self.vault.is_some() {
+                self.account.advise(format!(
+                    "the vault may have an earlier content of an unreadable object: clusterctl --tenant {name} vault restore BUCKET --key KEY --from FILE"
+                ));
+            }
             if salvaged > 0 {
                 self.account.advise(format!(
                     "tell {name} that the objects with the user metadata cadole-salvaged have lost their own locks and tags"

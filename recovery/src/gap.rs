@@ -308,7 +308,10 @@ impl<E: Env> Guide<E> {
         for (name, point) in
             gap.vault.points.iter().filter(|(name, point)| !name.is_audit() && !point.is_empty())
         {
-            let until_ms = point.of_source_ms().clamp(gap.since_ms, gap.until_ms.max(gap.since_ms));
+            // The restored cluster may have confirmed an unchanged point. That has replaced the time of its last pull before the loss.
+            let is_confirmed_again = point.of_source_ms() >= gap.until_ms;
+            let until_ms =
+                if is_confirmed_again { gap.since_ms } else { point.of_source_ms().max(gap.since_ms) };
             self.account.of(&name.tenant).lacks_changes_after(until_ms);
         }
         for tenant in gap.tenants() {

@@ -57,7 +57,7 @@ impl<E: Env> Guide<E> {
         for (disk, problem) in summary.silent_disks {
             self.account
                 .site
-                .doubt(format!("disk {disk} may have further puts, and was not listed: {problem}"));
+                .doubt(format!("disk {disk} may have further puts, and was not listed ({problem}): start it, or if it is lost, type `clusterctl disk replace {disk}`"));
         }
         for tenant in self.site.admin().tenants().await? {
             let account = self.account.of(&tenant.name);

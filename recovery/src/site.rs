@@ -140,7 +140,7 @@ impl<E: Env> Guide<E> {
             );
             self.account.site.lose(skipped, [text]);
         }
-        self.account.advise("stop the puller, start the gateways with the source's sealing key, change DNS, and issue new certificates to services");
+        self.account.advise("unless that is done: stop the puller, start the gateways with the source's sealing key, change DNS, and issue new certificates to services");
         Ok(())
     }
 }

@@ -85,6 +85,8 @@ class Journey:
         self.go("Start the restore", "Lancer la restauration")
         eventually("the restore ends", lambda: self.say("Finished", "Terminée") in self.browser.text() or self.go("Refresh", "Actualiser"))
         self.browser.audit("undone")
+        self.go("Check that the files are back", "Vérifier que les fichiers sont rétablis", audit="check")
+        self.assert_shown("The files are back", "Les fichiers sont rétablis")
 
     def declare_a_routine(self):
         self.go("Buckets", "Compartiments")

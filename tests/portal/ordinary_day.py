@@ -80,6 +80,7 @@ class OrdinaryDay(unittest.TestCase):
         self.person.get(result.headers["Location"]).expect(text="No file is back")
         program.delete_object(Bucket="files", Key="purged")
         site().clusterctl("tenant", "purge", self.tenant, "--yes")
+        eventually("the version is purged", lambda: "Restore the file" not in self.person.get("files").text)
         result = self.person.post("files/folder", **intact, bucket="files").expect(303)
         self.person.get(result.headers["Location"]).expect(text="Files may be missing")
 

@@ -109,6 +109,9 @@ class LostMetadata(Towns):
         second.with_approval("vault accept --source")
         second.pull()
         self.assertNotIn("VAULT_CONFLICT", second.ctl("health", None))
+        # The vault has now confirmed the unchanged points. That does not make the lost changes fewer.
+        for first, again in zip(account["tenants"], main.json(RECOVER)["tenants"], strict=True):
+            self.assertLessEqual(again["complete_until_ms"], first["complete_until_ms"])
 
     def test_a_rebuilt_site_with_another_sealing_key_gets_everything(self):
         main = self.main

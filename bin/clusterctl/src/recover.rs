@@ -146,7 +146,7 @@ async fn without_metadata(
         "if a majority of the metadata servers still has its data directory: start these servers",
         "if only one has: stop it, and type `clusterctl meta recover` on its machine",
         "if none has: on one of them, with an empty data directory, repeat this command with --backups DIR",
-        "if the whole site is lost: type `clusterctl recover` at the vault",
+        "if the whole site is lost: type `clusterctl recover --source-is-lost` at the vault",
         "if there is no backup: install a new cluster, and repeat this command there with --from vault.toml",
     ];
     Ok(wait_for_operator(session, &steps.map(str::to_owned)))
