@@ -103,6 +103,7 @@ impl State {
                 ..Default::default()
             };
             self.apply(Action::RegisterNode(wire::RegisterNode {
+                takes_refusals: false,
                 node,
                 incarnation: 1,
                 site: "s".into(),

@@ -33,6 +33,16 @@ impl<E: Env> Admin<E> {
         self.session.ask(start).await.map(drop)
     }
 
+    /// Clears the warnings in the history of a disk. A warning that its device still reports comes back.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`]; `UpgradeNeeded` below level 5.
+    pub async fn clear_disk(&self, disk: proto::DiskId) -> Result<(), Error> {
+        let command_id = self.session.command_id().to_wire();
+        self.session.ask(wire::ClearDisk { disk: disk.0, command_id }).await.map(drop)
+    }
+
     /// Sets the rates that `changes` has for the repairs and the moves of each node. With `None`, the configuration of the
     /// metadata servers holds again.
     ///

@@ -56,6 +56,15 @@ impl<E: Env> Admin<E> {
         self.session.ask(wire::PlanRecode { order: Some(order) }).await
     }
 
+    /// Returns the effects of a larger failure domain for a profile, or of another profile for a bucket.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`]. Leaders before 0.5.0 refuse the call.
+    pub async fn plan_profile(&self, change: wire::PlanProfile) -> Result<wire::TaskPlan, Error> {
+        Ok(self.session.ask(change).await?.plan.unwrap_or_default())
+    }
+
     /// Opens an object by the answer that a copy of the metadata gives to `call`. The metadata service is asked only when the
     /// places in the answer fail.
     ///

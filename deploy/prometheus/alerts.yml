@@ -209,6 +209,15 @@ groups:
           summary: "{{ $labels.place }}: A disk shows signs of wear."
           command: "clusterctl disk show {{ $labels.id }}"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#disk_wearing"
+      - alert: CadoleDiskHot
+        expr: "max by (code, id, place) (cadole_problem{code=\"DISK_HOT\"})"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: A disk is too hot. The cooling may have failed."
+          command: "clusterctl disk show {{ $labels.id }}"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#disk_hot"
       - alert: CadoleDiskFailed
         expr: "max by (code, id, place) (cadole_problem{code=\"DISK_FAILED\"})"
         for: 5m
@@ -326,6 +335,15 @@ groups:
           summary: "{{ $labels.place }}: Some files are spread over fewer racks than planned. They move once enough racks are available."
           command: "clusterctl group ls --problems"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#below_policy"
+      - alert: CadoleTaskBlocked
+        expr: "max by (code, id, place) (cadole_problem{code=\"TASK_BLOCKED\"})"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: Work that the operators have begun on the storage cannot go on."
+          command: "clusterctl task ls"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#task_blocked"
       - alert: CadoleMassDeletion
         expr: "max by (code, id, place, actor, as_of, bucket) (cadole_problem{code=\"MASS_DELETION\"})"
         for: 0s
@@ -470,6 +488,15 @@ groups:
           summary: "{{ $labels.place }}: The operators have announced work on a storage server."
           command: "clusterctl maintenance ls"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#maintenance"
+      - alert: CadoleTaskPaused
+        expr: "max by (code, id, place) (cadole_problem{code=\"TASK_PAUSED\"})"
+        for: 1d
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ $labels.place }}: The operators have paused the copying of data between disks."
+          command: "clusterctl task ls"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#task_paused"
       - alert: CadoleNodesLimited
         expr: "max by (code, id, place) (cadole_problem{code=\"NODES_LIMITED\"})"
         for: 1h
@@ -605,6 +632,15 @@ groups:
           summary: "{{ $labels.place }}: The hardware would allow files to survive larger failures. An operator has to switch this on."
           command: "clusterctl health"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#safer_domain"
+      - alert: CadoleRackReserveShort
+        expr: "max by (code, id, place) (cadole_problem{code=\"RACK_RESERVE_SHORT\"})"
+        for: 1d
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ $labels.place }}: One rack is still too small to help with the repair if a whole other rack failed."
+          command: "clusterctl whatif --add node"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#rack_reserve_short"
       - alert: CadoleDiskTooSmall
         expr: "max by (code, id, place) (cadole_problem{code=\"DISK_TOO_SMALL\"})"
         for: 15m

@@ -8,6 +8,9 @@ use serde_json::{Value, json};
 use crate::summary::{racks, served_disks};
 use crate::text::size;
 
+/// Racks of the same hardware report slightly different sizes. A reserve counts as kept from this share of its size on.
+const EQUAL_RACKS_PERCENT: u64 = 98;
+
 /// The space of all disks except retired and failed disks.
 #[derive(Clone, Debug)]
 pub struct Space<'a> {
@@ -38,18 +41,36 @@ impl<'a> Space<'a> {
     }
 
     /// The profiles in use, or all profiles before the first bucket.
-    fn counted(&self) -> impl Iterator<Item = &'a wire::ProfileSpace> {
+    pub fn counted(&self) -> impl Iterator<Item = &'a wire::ProfileSpace> {
         let is_any_used = self.profiles.iter().any(|profile| profile.is_used);
         self.profiles.iter().filter(move |profile| profile.is_used || !is_any_used)
     }
 
-    /// The largest rack, and the bytes that the other disks may store up to this level. `None` if no profile could be rebuilt there.
+    /// The largest rack, and the bytes that the disks may store up to this level, with room to rebuild that rack as far as the
+    /// hardware can give it; see [`placement::Reserve::counted_bytes`]. `None` if no profile could be rebuilt on the other racks.
     pub fn without_largest_rack(&self, percent: u32) -> Option<(&'a str, u64)> {
-        let least = self
-            .counted()
-            .filter(|profile| !profile.reserve_rack.is_empty())
-            .min_by_key(|profile| profile.size_without_rack_bytes)?;
-        Some((&least.reserve_rack, DiskSpace::new(0, least.size_without_rack_bytes).room_bytes(percent)))
+        let least = self.with_reserve().min_by_key(|profile| counted_bytes(profile))?;
+        Some((&least.reserve_rack, DiskSpace::new(0, counted_bytes(least)).room_bytes(percent)))
+    }
+
+    /// The largest rack, and the bytes that would not fit on the other disks below this level if it were lost.
+    pub fn shortage_without_largest_rack(&self, percent: u32) -> Option<(&'a str, u64)> {
+        let least = self.with_reserve().min_by_key(|profile| profile.size_without_rack_bytes)?;
+        let room = DiskSpace::new(0, least.size_without_rack_bytes).room_bytes(percent);
+        (room < self.used_bytes).then(|| (least.reserve_rack.as_str(), self.used_bytes - room))
+    }
+
+    /// The rack for whose repair the free bytes leave room.
+    pub fn reserved_rack(&self) -> Option<&'a str> {
+        let is_kept = |profile: &wire::ProfileSpace| {
+            percent(profile.size_without_rack_bytes, counted_bytes(profile)) >= EQUAL_RACKS_PERCENT
+        };
+        let (rack, _) = self.without_largest_rack(100)?;
+        self.with_reserve().all(is_kept).then_some(rack)
+    }
+
+    fn with_reserve(&self) -> impl Iterator<Item = &'a wire::ProfileSpace> {
+        self.counted().filter(|profile| !profile.reserve_rack.is_empty())
     }
 
     /// The bytes, parity included, that each profile in use can still write, with room left to rebuild the largest rack where the
@@ -81,9 +102,7 @@ impl<'a> Space<'a> {
             size(self.capacity_bytes),
             if self.profiles.is_empty() { "at most " } else { "" },
             size(self.free_bytes()),
-            self.without_largest_rack(100)
-                .map(|(rack, _)| format!(", with room to rebuild {rack}"))
-                .unwrap_or_default()
+            self.reserved_rack().map(|rack| format!(", with room to rebuild {rack}")).unwrap_or_default()
         )
     }
 
@@ -108,6 +127,10 @@ impl<'a> Space<'a> {
             "profiles": profiles_json(self.profiles),
         })
     }
+}
+
+fn counted_bytes(profile: &wire::ProfileSpace) -> u64 {
+    profile.size_without_rack_bytes.max(profile.size_without_reserve_bytes)
 }
 
 fn capacity_where(status: &wire::GetStatusReply, holds: impl Fn(&wire::Disk) -> bool) -> u64 {

@@ -112,6 +112,17 @@ pub fn is_down(status: &wire::GetStatusReply, disk: &wire::Disk) -> bool {
         || nodes.any(|node| node.id == disk.node && node.health() == wire::Health::Down)
 }
 
+/// The worse of the health of a disk and that of its node.
+pub fn disk_health(status: &wire::GetStatusReply, disk: &wire::Disk) -> wire::Health {
+    if is_up(status, disk) {
+        wire::Health::Up
+    } else if is_down(status, disk) {
+        wire::Health::Down
+    } else {
+        wire::Health::Suspect
+    }
+}
+
 /// The number of disks that are up, and of all disks that are not retired.
 pub fn disks_up(status: &wire::GetStatusReply) -> (usize, usize) {
     (served_disks(status).filter(|(disk, _)| is_up(status, disk)).count(), served_disks(status).count())

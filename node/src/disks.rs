@@ -9,6 +9,9 @@
 //! A disk that is retired or cannot be read any more is closed, so that it can be unmounted. The node keeps looking at the path of
 //! each disk that does not serve, and takes the disk that an operator mounts there. A disk that only refuses writes stays open,
 //! since a repair may need its shards.
+//!
+//! The leader refuses a disk that is the copy of another one. Such a disk is closed, and stays so while it is mounted. Otherwise it
+//! would take the place of the original whenever the original's node restarts.
 
 use std::pin::Pin;
 use std::sync::MutexGuard;
@@ -42,6 +45,10 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 const REOPEN_INTERVAL: Duration = Duration::from_millis(100);
 /// Longest back-off before a disk whose index keeps failing is opened again.
 const REOPEN_PAUSE_MAX: Duration = Duration::from_mins(10);
+/// A heartbeat that arrives this long after a refusal was sent after it.
+const HEARTBEAT_DELAY_MAX: Duration = Duration::from_secs(2);
+/// A disk is registered again when its capacity has changed by more than one part in this many.
+const CAPACITY_CHANGE_PART: u64 = 100;
 /// An index has enough room when one part in `INDEX_ROOM_SHARE` of its file system is free, or `INDEX_ROOM_BYTES`.
 const INDEX_ROOM_SHARE: u64 = 20;
 const INDEX_ROOM_BYTES: u64 = 1 << 30;
@@ -72,6 +79,12 @@ struct Slot<E: DaemonEnv> {
     state: Lock<State<E>>,
     /// When the current attempt to open the disk began.
     attempt: Lock<Option<Monotonic>>,
+    /// The disk that this attempt has found.
+    found: Lock<Option<DiskUuid>>,
+    /// When the leader first refused the disk, while it may only have moved here.
+    refused_since: Lock<Option<Monotonic>>,
+    /// The capacity with which the disk is registered.
+    registered_bytes: AtomicU64,
     /// The segments that this attempt has read.
     segments_read: AtomicU64,
     question: Lock<Option<Question>>,
@@ -94,6 +107,8 @@ enum State<E: DaemonEnv> {
     Waiting(NotOpen),
     /// Closed until another disk takes its place, or the cluster needs it again after a restore of the metadata.
     Retired(DiskId, DiskUuid),
+    /// Closed for this reason, until the disk is unmounted.
+    Refused(DiskUuid, String),
     /// The disk serves. It gets its id with the registration.
     Open(StoreOf<E>, Option<DiskId>),
     /// The node has stopped.
@@ -101,6 +116,10 @@ enum State<E: DaemonEnv> {
 }
 
 impl<E: DaemonEnv> State<E> {
+    fn keeps_closed(&self, disk: DiskUuid) -> bool {
+        matches!(self, Self::Retired(_, uuid) | Self::Refused(uuid, _) if *uuid == disk)
+    }
+
     fn is_broken(&self) -> bool {
         matches!(self, Self::Waiting(why) if why.trouble == DiskTrouble::Broken)
     }
@@ -131,8 +150,8 @@ enum OpenError {
     Index(StorageError),
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("it is retired")]
-    Retired,
+    #[error("it is retired or refused")]
+    Unwanted,
 }
 
 impl OpenError {
@@ -140,7 +159,7 @@ impl OpenError {
     fn may_pass(&self) -> bool {
         match self {
             Self::Superblock(SuperblockError::Storage(error)) => error.kind() != StorageErrorKind::Invalid,
-            Self::Superblock(_) | Self::Retired => false,
+            Self::Superblock(_) | Self::Unwanted => false,
             Self::ReadOnly(_) | Self::Index(_) | Self::Store(_) => true,
         }
     }
@@ -153,7 +172,7 @@ impl OpenError {
     fn trouble(&self) -> DiskTrouble {
         match self {
             Self::Superblock(SuperblockError::Storage(error)) => fault_cause::of_disk(error),
-            Self::Superblock(_) | Self::Retired => DiskTrouble::Refused,
+            Self::Superblock(_) | Self::Unwanted => DiskTrouble::Refused,
             Self::ReadOnly(_) => DiskTrouble::ReadOnly,
             Self::Index(error) => fault_cause::of_index(error),
             Self::Store(StoreError::IndexFailed(_) | StoreError::IndexDamaged(_)) => DiskTrouble::Index,
@@ -171,6 +190,9 @@ impl<E: DaemonEnv> DiskSet<E> {
             level: Lock::new(Level::FIRST),
             state: Lock::new(State::Opening),
             attempt: Lock::default(),
+            found: Lock::default(),
+            refused_since: Lock::default(),
+            registered_bytes: AtomicU64::new(0),
             segments_read: AtomicU64::new(0),
             question: Lock::default(),
             is_unreadable: AtomicBool::new(false),
@@ -195,7 +217,7 @@ impl<E: DaemonEnv> DiskSet<E> {
             match attempt {
                 Attempt::Serves => {
                     if let Some(why) = slot.until_to_close(env, retry, &mut attempts).await {
-                        slot.close(why);
+                        slot.close(State::Waiting(why));
                     }
                     released_until = env.clock().now().after(RELEASE_TIMEOUT);
                 }
@@ -250,15 +272,66 @@ impl<E: DaemonEnv> DiskSet<E> {
         }
     }
 
-    /// Takes the ids that the metadata service gave to the disks `uuids`.
-    pub(crate) fn assign(&self, uuids: &[DiskUuid], ids: &[DiskId]) {
+    /// Makes the agent register the node again.
+    pub(crate) fn ask_for_registration(&self) {
+        self.has_new.store(true, Ordering::SeqCst);
+    }
+
+    /// The disks that are still being opened, and have the UUID of one of these open ones. A quick copy must not pass for the
+    /// original because that has to rebuild its index.
+    pub(crate) fn opening_twins(&self, open: &[wire::DiskReport]) -> Vec<wire::DiskReport> {
+        let mut twins = Vec::new();
         for slot in &self.slots {
-            if let State::Open(store, id) = &mut *slot.state() {
-                let uuid = store.superblock().uuid;
-                let given = uuids.iter().position(|other| *other == uuid).and_then(|at| ids.get(at));
-                *id = given.copied().filter(|id| id.0 != 0).or(*id);
+            let Some(uuid) = slot.found.lock().map(DiskUuid::to_wire) else { continue };
+            let name = slot.options.name.to_string();
+            if open.iter().any(|disk| disk.uuid == uuid && disk.name != name) {
+                twins.push(wire::DiskReport {
+                    uuid,
+                    name,
+                    trouble: DiskTrouble::Opening.into(),
+                    ..Default::default()
+                });
             }
         }
+        twins
+    }
+
+    /// Takes the ids that the metadata service gave to the `registered` disks.
+    pub(crate) fn assign(&self, registered: &[wire::DiskReport], ids: &[DiskId]) {
+        for (report, given) in registered.iter().zip(ids).filter(|(_, id)| id.0 != 0) {
+            let Some(slot) = self.named(&report.name) else { continue };
+            if let State::Open(store, id) = &mut *slot.state()
+                && store.superblock().uuid.to_wire() == report.uuid
+            {
+                *id = Some(*given);
+                *slot.refused_since.lock() = None;
+                slot.registered_bytes.store(report.capacity_bytes, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Closes the disks that the leader has refused. A disk that may only have moved here is tried again, until its other node
+    /// has served it at the same time.
+    pub(crate) fn refuse(&self, refusals: &[wire::DiskRefusal], now: Monotonic) {
+        for refusal in refusals {
+            let Some(slot) = self.named(&refusal.name) else { continue };
+            let Some(store) = slot.store() else { continue };
+            let refused_for = now.since(*slot.refused_since.lock().get_or_insert(now));
+            let served_ago = refusal.served_ms_ago.map(Duration::from_millis);
+            let is_copy = served_ago.is_some_and(|ago| ago.saturating_add(HEARTBEAT_DELAY_MAX) < refused_for);
+            let reason = refusal.reason.clone();
+            if refusal.may_have_moved && !is_copy {
+                slot.close(State::Waiting(NotOpen { reason, trouble: DiskTrouble::Refused }));
+            } else {
+                error!(disk = %slot.options.name, reason, "disk refused and closed: it can be unmounted");
+                *slot.refused_since.lock() = None;
+                slot.close(State::Refused(store.superblock().uuid, reason));
+            }
+        }
+    }
+
+    fn named(&self, name: &str) -> Option<&Slot<E>> {
+        self.slots.iter().find(|slot| slot.options.name.as_str() == name)
     }
 
     /// Closes the disks with these ids, and opens those again that were closed for an earlier list.
@@ -289,6 +362,17 @@ impl<E: DaemonEnv> DiskSet<E> {
     /// The state of each disk that is not retired, including the disks that do not serve. An unresponsive disk does not delay the others.
     pub(crate) async fn reports(&self, clock: &E::Clock) -> Vec<wire::DiskReport> {
         join_all(self.slots.iter().map(|slot| slot.report(clock))).await.into_iter().flatten().collect()
+    }
+
+    /// Asks for a registration if a file system has grown or shrunk. Only a registration changes the capacity in the map.
+    pub(crate) fn note_capacities(&self, reports: &[wire::DiskReport]) {
+        for report in reports.iter().filter(|report| report.failure.is_empty() && report.capacity_bytes > 0) {
+            let Some(slot) = self.named(&report.name) else { continue };
+            let registered = slot.registered_bytes.load(Ordering::Relaxed);
+            if report.capacity_bytes.abs_diff(registered) > registered / CAPACITY_CHANGE_PART {
+                self.ask_for_registration();
+            }
+        }
     }
 
     /// Closes all disks.
@@ -348,6 +432,7 @@ impl<E: DaemonEnv> Slot<E> {
             }
         };
         *attempt() = None;
+        *self.found.lock() = None;
         opened
     }
 
@@ -365,7 +450,7 @@ impl<E: DaemonEnv> Slot<E> {
                 self.is_unreadable.store(false, Ordering::Relaxed);
                 Attempt::Serves
             }
-            Err(OpenError::Retired) => Attempt::Waits,
+            Err(OpenError::Unwanted) => Attempt::Waits,
             // Transfers of this node that hang on a dead disk keep its lock.
             Err(error) if error.is_in_use() && state.is_broken() => Attempt::Waits,
             Err(error) => {
@@ -427,11 +512,11 @@ impl<E: DaemonEnv> Slot<E> {
         }
     }
 
-    /// Closes a disk that is to be opened again.
-    fn close(&self, why: NotOpen) {
+    /// Closes the disk, if it is open.
+    fn close(&self, closed: State<E>) {
         let mut state = self.state();
         if matches!(&*state, State::Open(..)) {
-            *state = State::Waiting(why);
+            *state = closed;
             self.release();
         }
     }
@@ -463,9 +548,7 @@ impl<E: DaemonEnv> Slot<E> {
     ) -> Result<StoreOf<E>, OpenError> {
         let limit_bytes = self.options.capacity.map(|capacity| capacity.0);
         let superblock = match superblock::inspect(&disk, cluster).await? {
-            DiskState::Ours(ours) if matches!(*self.state(), State::Retired(_, uuid) if uuid == ours.uuid) => {
-                return Err(OpenError::Retired);
-            }
+            DiskState::Ours(ours) if self.state().keeps_closed(ours.uuid) => return Err(OpenError::Unwanted),
             DiskState::Ours(superblock) => superblock,
             DiskState::Fresh => {
                 let (uuid, salt) = (DiskUuid(env.rng().u128()), env.rng().u64());
@@ -478,6 +561,7 @@ impl<E: DaemonEnv> Slot<E> {
                 superblock
             }
         };
+        *self.found.lock() = Some(superblock.uuid);
         // Another disk may have had this name before. An index that belongs to another disk is rebuilt.
         let index = format!("index-{}", self.options.name);
         let index = open_index(&disk, env.kvs(), &index).await.map_err(OpenError::Index)?;
@@ -542,6 +626,7 @@ impl<E: DaemonEnv> Slot<E> {
                 Err(not_open(OPENING, DiskTrouble::Opening))
             }
             State::Waiting(why) => Err(why.clone()),
+            State::Refused(_, reason) => Err(not_open(reason, DiskTrouble::Refused)),
             State::Retired(..) => return None,
             State::Closed => Err(not_open("the node is stopping", DiskTrouble::Unspecified)),
         };

@@ -29,6 +29,8 @@ pub(crate) struct Node<E: DaemonEnv> {
     /// Held while shards of a group are dropped or repaired. Otherwise a repair that learned of an extent before its
     /// deletion could bring the dropped shards back.
     pub(crate) groups: KeyedLocks<GroupId>,
+    /// A scrub takes this lock before that of `groups`. So a move can tell it from work that has to hurry.
+    pub(crate) scrubbed_groups: KeyedLocks<GroupId>,
     pub(crate) membership: Membership<E>,
     pub(crate) repair: Repair,
     pub(crate) scrub: Scrub<KvOf<E>>,
@@ -41,6 +43,7 @@ impl<E: DaemonEnv> Node<E> {
             disks: DiskSet::new(options.disks.clone()),
             devices: Devices::default(),
             groups: KeyedLocks::default(),
+            scrubbed_groups: KeyedLocks::default(),
             membership: Membership::new(env.clone(), &options, advertised),
             repair: Repair::new(&options),
             scrub: Scrub::default(),

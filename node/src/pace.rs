@@ -3,15 +3,15 @@
 //! A [`Pacer`] keeps repairs and moves within the allowed rate. A [`Meter`] measures rates and waiting times for reports.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use env::{Clock, Lock, Monotonic};
-use proto::DiskId;
+use env::{Lock, Monotonic};
+use proto::{DiskId, wire};
 
 /// Longest sleep before the rate is read again, since it may have been raised.
-const LOOK: Duration = Duration::from_secs(1);
+pub(crate) const LOOK: Duration = Duration::from_secs(1);
 /// A [`Meter`] covers this many seconds.
 const WINDOW_S: u64 = 60;
 
@@ -53,15 +53,15 @@ impl Pacer {
         self.bytes_per_s.store(bytes_per_s, Ordering::Relaxed);
     }
 
-    /// Waits until `bytes` bytes may go on. Dropping this future spends nothing.
-    pub(crate) async fn wait(&self, clock: &impl Clock, bytes: u64) {
-        while let Some(pause) = self.try_spend(clock.now(), bytes) {
-            clock.sleep(pause.min(LOOK)).await;
-        }
+    /// Lets `bytes` bytes go on at once, and adds them to the debt. Later callers wait for them.
+    pub(crate) fn borrow(&self, now: Monotonic, bytes: u64) {
+        let mut owed = self.owed.lock();
+        owed.pay(self.bytes_per_s.load(Ordering::Relaxed), now);
+        owed.bytes = owed.bytes.saturating_add(bytes);
     }
 
     /// Spends `bytes` if that is possible now. Otherwise returns the time until it is, at the present rate.
-    fn try_spend(&self, now: Monotonic, bytes: u64) -> Option<Duration> {
+    pub(crate) fn try_spend(&self, now: Monotonic, bytes: u64) -> Option<Duration> {
         let rate = self.bytes_per_s.load(Ordering::Relaxed);
         let mut owed = self.owed.lock();
         if rate == 0 {
@@ -74,6 +74,33 @@ impl Pacer {
         }
         *owed = Debt { bytes, since: now };
         None
+    }
+}
+
+/// The pacers of moves: one for each task that has its own limit, and one for all other moves.
+#[derive(Debug, Default)]
+pub(crate) struct MovePacers {
+    of_tasks: Lock<BTreeMap<u32, Arc<Pacer>>>,
+    of_others: Arc<Pacer>,
+}
+
+impl MovePacers {
+    /// Takes the limits of a heartbeat. A leader before 0.5.0 has only one for all moves.
+    pub(crate) fn set(&self, reply: &wire::HeartbeatReply) {
+        let of_others = reply.move_limits.iter().find(|limit| limit.task == 0);
+        self.of_others.set(of_others.map_or(reply.move_bytes_per_s, |limit| limit.bytes_per_s));
+        let mut of_tasks = self.of_tasks.lock();
+        let mut before = std::mem::take(&mut *of_tasks);
+        for limit in reply.move_limits.iter().filter(|limit| limit.task != 0) {
+            let pacer = before.remove(&limit.task).unwrap_or_default();
+            pacer.set(limit.bytes_per_s);
+            of_tasks.insert(limit.task, pacer);
+        }
+    }
+
+    /// The pacer for the moves of a task; 0 for moves without one.
+    pub(crate) fn of(&self, task: u32) -> Arc<Pacer> {
+        self.of_tasks.lock().get(&task).unwrap_or(&self.of_others).clone()
     }
 }
 
@@ -167,6 +194,28 @@ mod tests {
         assert_eq!(pacer.try_spend(at(22_000), 1), None);
         pacer.set(0);
         assert_eq!((0..100).find_map(|_| pacer.try_spend(at(22_000), u64::MAX)), None);
+    }
+
+    /// Borrowed bytes go on at once, and the next caller waits for them.
+    #[test]
+    fn borrowed_bytes_are_paid_later() {
+        let pacer = Pacer::default();
+        pacer.set(1000);
+        assert_eq!(pacer.try_spend(at(0), 1000), None);
+        pacer.borrow(at(0), 4000);
+        assert_eq!(pacer.try_spend(at(1000), 0), Some(Duration::from_secs(4)));
+    }
+
+    /// The limit of a task slows no other move, and keeps its debt from one heartbeat to the next.
+    #[test]
+    fn each_task_has_its_own_pacer() {
+        let pacers = MovePacers::default();
+        let move_limits = vec![wire::MoveLimit::default(), wire::MoveLimit { task: 7, bytes_per_s: 10 }];
+        let reply = wire::HeartbeatReply { move_bytes_per_s: 10, move_limits, ..Default::default() };
+        for expected in [[true, true, true], [false, true, true]] {
+            pacers.set(&reply);
+            assert_eq!([7, 8, 0].map(|task| pacers.of(task).try_spend(at(0), 1000).is_none()), expected);
+        }
     }
 
     /// Frequent calls at a slow rate lose no fraction of a byte.

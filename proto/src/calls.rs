@@ -219,6 +219,7 @@ with_commands!({
     Witness -> WitnessReply, "witness", Meta, nobody, [Meta];
     WitnessDisks -> WitnessDisksReply, "witness-disks", Shard, nobody, [Meta];
     PlanRecode -> PlanRecodeReply, "plan-recode", Meta, nobody, [Operator];
+    PlanProfile -> PlanProfileReply, "plan-profile", Meta, nobody, [Operator];
     TraceExtent -> TraceExtentReply, "trace-extent", Meta, nobody, [Node, Operator];
     RecodeExtents -> RecodeExtentsReply, "recode-extents", Shard, nobody, [Meta];
 

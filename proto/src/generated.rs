@@ -753,13 +753,19 @@ pub struct Smart {
     /// The device expects to fail.
     #[prost(bool, tag = "2")]
     pub is_failing: bool,
-    /// Reallocated and pending sectors; grown defects of SCSI devices; media errors of NVMe devices.
+    /// Reallocated and pending sectors; grown defects of SCSI devices; uncorrected errors of both; media errors of NVMe devices.
     #[prost(uint64, optional, tag = "3")]
     pub defects: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "4")]
     pub power_on_hours: ::core::option::Option<u64>,
     #[prost(uint32, optional, tag = "5")]
     pub celsius: ::core::option::Option<u32>,
+    /// The device reports that it is too hot or too cold. This passes with its cause, and is no prediction of a failure.
+    #[prost(bool, tag = "6")]
+    pub is_hot: bool,
+    /// The device has another warning that may pass, such as that of a failed background test.
+    #[prost(bool, tag = "7")]
+    pub has_warning: bool,
 }
 /// The facts about a disk that outlast its node and the leader. It is a row of the state from level 4 on.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -797,6 +803,16 @@ pub struct NoteDisk {
     #[prost(bool, tag = "4")]
     pub became_slow: bool,
 }
+/// An operator has dealt with the warnings of a disk. It needs level 5.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClearDisk {
+    #[prost(uint32, tag = "1")]
+    pub disk: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub command_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClearDiskReply {}
 /// Switches the locator light of one of a node's bays.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LocateBay {
@@ -814,6 +830,8 @@ pub enum DiskEventKind {
     Slow = 1,
     DefectsGrew = 2,
     ExpectsFailure = 3,
+    /// From level 5 on: an operator has cleared the warnings. Earlier events raise no problem.
+    Cleared = 4,
 }
 impl DiskEventKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -826,6 +844,7 @@ impl DiskEventKind {
             Self::Slow => "DISK_EVENT_KIND_SLOW",
             Self::DefectsGrew => "DISK_EVENT_KIND_DEFECTS_GREW",
             Self::ExpectsFailure => "DISK_EVENT_KIND_EXPECTS_FAILURE",
+            Self::Cleared => "DISK_EVENT_KIND_CLEARED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -835,62 +854,10 @@ impl DiskEventKind {
             "DISK_EVENT_KIND_SLOW" => Some(Self::Slow),
             "DISK_EVENT_KIND_DEFECTS_GREW" => Some(Self::DefectsGrew),
             "DISK_EVENT_KIND_EXPECTS_FAILURE" => Some(Self::ExpectsFailure),
+            "DISK_EVENT_KIND_CLEARED" => Some(Self::Cleared),
             _ => None,
         }
     }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Load {
-    #[prost(uint64, tag = "1")]
-    pub requests: u64,
-    /// At gateways the bytes of objects, at nodes those of shards, and at metadata servers the bytes of rows that were written.
-    #[prost(uint64, tag = "2")]
-    pub bytes: u64,
-    /// The sum of the times for which the requests have waited for their turn.
-    #[prost(uint64, tag = "3")]
-    pub waited_us: u64,
-}
-/// The load of one party at one daemon. Without a tag and a holder, the party is the anonymous readers of all public buckets.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PartyLoad {
-    /// The `proto::TenantTag` of a tenant, or 0.
-    #[prost(fixed64, tag = "1")]
-    pub tenant_tag: u64,
-    /// The holder of a certificate that does not belong to a tenant, such as `operator/alice`.
-    #[prost(string, tag = "2")]
-    pub holder: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "3")]
-    pub load: ::core::option::Option<Load>,
-}
-/// A daemon tells the leader the load since its last report. Nothing is stored, and a report that is lost is not repeated.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ReportLoad {
-    /// At most `limits::REPORTED_PARTIES_MAX`.
-    #[prost(message, repeated, tag = "1")]
-    pub parties: ::prost::alloc::vec::Vec<PartyLoad>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReportLoadReply {}
-/// The parties with the most requests, bytes or waiting time at any kind of daemon.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct BusiestTenants {
-    /// The time over which the loads are summed: about the last minute, or less under a new leader.
-    #[prost(uint64, tag = "1")]
-    pub period_ms: u64,
-    #[prost(message, repeated, tag = "2")]
-    pub tenants: ::prost::alloc::vec::Vec<BusyTenant>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BusyTenant {
-    /// The name of a tenant, or of a holder such as `operator/alice`, or `(anonymous)`.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "2")]
-    pub gateways: ::core::option::Option<Load>,
-    #[prost(message, optional, tag = "3")]
-    pub nodes: ::core::option::Option<Load>,
-    #[prost(message, optional, tag = "4")]
-    pub metadata: ::core::option::Option<Load>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Map {
@@ -1086,6 +1053,9 @@ pub struct Place {
     /// The move is paused, so the node must not copy more shards. Set only in replies to nodes.
     #[prost(bool, tag = "13")]
     pub is_paused: bool,
+    /// The task that moves the slot; 0 for none. Set only in replies to nodes.
+    #[prost(uint32, tag = "14")]
+    pub task: u32,
 }
 /// A former disk of a slot.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1140,6 +1110,10 @@ pub struct ProfileSpace {
     /// What the healthy disks lack to keep the policy; empty if they can keep it.
     #[prost(string, tag = "11")]
     pub shortage: ::prost::alloc::string::String,
+    /// With a `reserve_rack`: the size of the largest racks, as many of them as could not rebuild one of their number. A cluster of
+    /// only these racks would keep no reserve, so the reserve never leaves less than this size. Leaders before 0.5.0 omit it.
+    #[prost(uint64, tag = "12")]
+    pub size_without_reserve_bytes: u64,
 }
 /// The name and the length of an extent.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1288,6 +1262,143 @@ impl SlotState {
             _ => None,
         }
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Effects {
+    /// The bytes on the disks once all moves have ended, parity included.
+    #[prost(uint64, tag = "1")]
+    pub used_before_bytes: u64,
+    #[prost(uint64, tag = "2")]
+    pub used_after_bytes: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub profiles: ::prost::alloc::vec::Vec<ProfileEffect>,
+    /// A very long list is truncated.
+    #[prost(message, repeated, tag = "4")]
+    pub buckets: ::prost::alloc::vec::Vec<AffectedBucket>,
+    #[prost(uint64, tag = "5")]
+    pub buckets_total: u64,
+    /// The disks that are away for a while. The plan counts on their return.
+    #[prost(uint32, tag = "6")]
+    pub disks_away: u32,
+}
+/// The situation of the buckets that have one profile now.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProfileEffect {
+    #[prost(message, optional, tag = "1")]
+    pub before: ::core::option::Option<Standing>,
+    /// This has another profile if the buckets get one.
+    #[prost(message, optional, tag = "2")]
+    pub after: ::core::option::Option<Standing>,
+    /// For a recoding: the room for puts while the old shards are still kept.
+    #[prost(uint64, optional, tag = "3")]
+    pub meanwhile_writable_bytes: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Standing {
+    #[prost(string, tag = "1")]
+    pub profile: ::prost::alloc::string::String,
+    /// As in `ProfileSpace`.
+    #[prost(uint64, tag = "2")]
+    pub writable_bytes: u64,
+    #[prost(string, tag = "3")]
+    pub limit: ::prost::alloc::string::String,
+    /// The failures that each group of the profile tolerates; absent without groups.
+    #[prost(message, optional, tag = "4")]
+    pub tolerance: ::core::option::Option<Tolerance>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AffectedBucket {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(enumeration = "Involvement", tag = "3")]
+    pub involvement: i32,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Involvement {
+    /// The change is about the bucket, or about its profile.
+    Direct = 0,
+    /// The bucket has copies that share their bytes with a bucket that is recoded.
+    SharesBytes = 1,
+    /// The bucket may have such copies, or data from an earlier profile. It was not searched to its end.
+    Possible = 2,
+}
+impl Involvement {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Direct => "INVOLVEMENT_DIRECT",
+            Self::SharesBytes => "INVOLVEMENT_SHARES_BYTES",
+            Self::Possible => "INVOLVEMENT_POSSIBLE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "INVOLVEMENT_DIRECT" => Some(Self::Direct),
+            "INVOLVEMENT_SHARES_BYTES" => Some(Self::SharesBytes),
+            "INVOLVEMENT_POSSIBLE" => Some(Self::Possible),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Load {
+    #[prost(uint64, tag = "1")]
+    pub requests: u64,
+    /// At gateways the bytes of objects, at nodes those of shards, and at metadata servers the bytes of rows that were written.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// The sum of the times for which the requests have waited for their turn.
+    #[prost(uint64, tag = "3")]
+    pub waited_us: u64,
+}
+/// The load of one party at one daemon. Without a tag and a holder, the party is the anonymous readers of all public buckets.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartyLoad {
+    /// The `proto::TenantTag` of a tenant, or 0.
+    #[prost(fixed64, tag = "1")]
+    pub tenant_tag: u64,
+    /// The holder of a certificate that does not belong to a tenant, such as `operator/alice`.
+    #[prost(string, tag = "2")]
+    pub holder: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub load: ::core::option::Option<Load>,
+}
+/// A daemon tells the leader the load since its last report. Nothing is stored, and a report that is lost is not repeated.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportLoad {
+    /// At most `limits::REPORTED_PARTIES_MAX`.
+    #[prost(message, repeated, tag = "1")]
+    pub parties: ::prost::alloc::vec::Vec<PartyLoad>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportLoadReply {}
+/// The parties with the most requests, bytes or waiting time at any kind of daemon.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BusiestTenants {
+    /// The time over which the loads are summed: about the last minute, or less under a new leader.
+    #[prost(uint64, tag = "1")]
+    pub period_ms: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub tenants: ::prost::alloc::vec::Vec<BusyTenant>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BusyTenant {
+    /// The name of a tenant, or of a holder such as `operator/alice`, or `(anonymous)`.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub gateways: ::core::option::Option<Load>,
+    #[prost(message, optional, tag = "3")]
+    pub nodes: ::core::option::Option<Load>,
+    #[prost(message, optional, tag = "4")]
+    pub metadata: ::core::option::Option<Load>,
 }
 /// A bucket policy, with its meaning for readers without a signature. An empty prefix stands for all keys.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2078,6 +2189,30 @@ pub struct Upkeep {
     /// From level 4 on: the places that have lately got a backup, in the order of their oldest backups.
     #[prost(message, repeated, tag = "7")]
     pub backup_places: ::prost::alloc::vec::Vec<BackupPlace>,
+    /// From level 5 on: the corrected times for the old shards of recodings.
+    #[prost(message, repeated, tag = "8")]
+    pub keep_old: ::prost::alloc::vec::Vec<KeepOldRow>,
+}
+/// Corrects the time for which a recoding keeps old shards, also after it has been cancelled.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeepOld {
+    #[prost(uint32, tag = "1")]
+    pub task: u32,
+    /// The shards that are old already stay this long from now on, and later ones this long after their swap.
+    #[prost(uint64, tag = "2")]
+    pub keep_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeepOldRow {
+    #[prost(uint32, tag = "1")]
+    pub task: u32,
+    #[prost(uint64, tag = "2")]
+    pub keep_ms: u64,
+    /// The batches before this index of the log are due at this retention time, whatever their own rows say.
+    #[prost(uint64, tag = "3")]
+    pub before_batch: u64,
+    #[prost(uint64, tag = "4")]
+    pub due_ms: u64,
 }
 /// The rates that operators have set for each node, in place of those in the configuration of the leader. 0 is no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3839,16 +3974,36 @@ pub struct RegisterNode {
     pub address: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "6")]
     pub disks: ::prost::alloc::vec::Vec<DiskReport>,
+    /// The node closes the disks that the reply refuses, so it may report two disks with one UUID. It is never stored.
+    #[prost(bool, tag = "7")]
+    pub takes_refusals: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegisterNodeReply {
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
-    /// The ids of the disks, in the order of the request.
+    /// The ids of the disks, in the order of the request; 0 for a disk that is not registered.
     #[prost(uint32, repeated, tag = "2")]
     pub disks: ::prost::alloc::vec::Vec<u32>,
     #[prost(message, optional, tag = "3")]
     pub grants: ::core::option::Option<GrantRules>,
+    #[prost(message, repeated, tag = "4")]
+    pub refusals: ::prost::alloc::vec::Vec<DiskRefusal>,
+}
+/// A disk that must not serve, such as the copy of a disk that serves.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiskRefusal {
+    /// The name of the disk in the node's configuration.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+    /// The disk may only have moved, from a node whose failure is not noticed yet. So the node asks again.
+    #[prost(bool, tag = "3")]
+    pub may_have_moved: bool,
+    /// Then: the age of the last heartbeat in which the other node has served the disk.
+    #[prost(uint64, optional, tag = "4")]
+    pub served_ms_ago: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Heartbeat {
@@ -3903,6 +4058,21 @@ pub struct HeartbeatReply {
     /// The node keeps these disks closed, so that they can be unmounted.
     #[prost(uint32, repeated, tag = "12")]
     pub retired_disks: ::prost::alloc::vec::Vec<u32>,
+    /// The limits for the moves of single tasks. Task 0 stands for all other moves. If there is any, `move_bytes_per_s` is only
+    /// for older nodes, which have one limit for all moves.
+    #[prost(message, repeated, tag = "13")]
+    pub move_limits: ::prost::alloc::vec::Vec<MoveLimit>,
+    /// The node has a disk open whose id has gone to another node. A new registration settles which of the two serves.
+    #[prost(bool, tag = "14")]
+    pub must_register: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveLimit {
+    #[prost(uint32, tag = "1")]
+    pub task: u32,
+    /// 0 for no limit.
+    #[prost(uint64, tag = "2")]
+    pub bytes_per_s: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScrubOrder {
@@ -4436,6 +4606,17 @@ pub struct GetStatusReply {
     /// Leaders before 0.5.0 omit it.
     #[prost(message, optional, tag = "51")]
     pub busiest: ::core::option::Option<BusiestTenants>,
+    /// Leaders before 0.5.0 omit the following fields.
+    #[prost(message, repeated, tag = "52")]
+    pub moves: ::prost::alloc::vec::Vec<MovesUnderWay>,
+    /// The running tasks that cannot go on without an operator, each with its reason.
+    #[prost(message, repeated, tag = "53")]
+    pub blocked_tasks: ::prost::alloc::vec::Vec<TaskPace>,
+    /// The bytes of objects whose old shards recodings still keep, and the space that these shards take.
+    #[prost(uint64, tag = "54")]
+    pub kept_old_bytes: u64,
+    #[prost(uint64, tag = "55")]
+    pub kept_old_stored_bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayStatus {
@@ -4519,6 +4700,9 @@ pub struct NodeStatus {
     /// The node sends heartbeats, but does not answer the leader at its address.
     #[prost(bool, tag = "7")]
     pub is_unreachable: bool,
+    /// The disks that the node refuses, in bays that have no disk of the map.
+    #[prost(message, repeated, tag = "8")]
+    pub refused_disks: ::prost::alloc::vec::Vec<DiskRefusal>,
 }
 /// A duplicate node: a daemon that uses the id of another, registered daemon.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4730,6 +4914,9 @@ pub struct TaskPlan {
     /// For a rebalance: the number of nodes that receive slots. Each has its own rate limit.
     #[prost(uint32, tag = "10")]
     pub receivers: u32,
+    /// For a task that moves slots.
+    #[prost(message, optional, tag = "11")]
+    pub effects: ::core::option::Option<Effects>,
 }
 /// The usage of the disks that accept slots, in thousandths of their capacity.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4765,6 +4952,9 @@ pub struct ListTasksReply {
     /// The progress of each running task in the last minute, as measured by this leader.
     #[prost(message, repeated, tag = "3")]
     pub paces: ::prost::alloc::vec::Vec<TaskPace>,
+    /// Leaders before 0.5.0 omit it.
+    #[prost(message, repeated, tag = "4")]
+    pub moves: ::prost::alloc::vec::Vec<MovesUnderWay>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskPace {
@@ -4776,6 +4966,21 @@ pub struct TaskPace {
     /// The reason why the task is stalled, if its slots cannot be placed; otherwise empty.
     #[prost(string, tag = "3")]
     pub stuck: ::prost::alloc::string::String,
+}
+/// The slots that a task has begun to copy. They keep the limit of the task, also after it is cancelled.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MovesUnderWay {
+    #[prost(uint32, tag = "1")]
+    pub task: u32,
+    #[prost(enumeration = "TaskState", tag = "2")]
+    pub state: i32,
+    #[prost(uint64, tag = "3")]
+    pub limit_bytes_per_s: u64,
+    #[prost(uint64, tag = "4")]
+    pub slots: u64,
+    /// The full size of these slots, regardless of their progress.
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
 }
 /// Pauses, resumes or cancels a task, or sets its limit.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5894,7 +6099,7 @@ pub struct ChangeRequest {
     /// Command ids within the change are empty.
     #[prost(
         oneof = "change_request::Change",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41"
     )]
     pub change: ::core::option::Option<change_request::Change>,
 }
@@ -5964,9 +6169,11 @@ pub mod change_request {
         /// This change needs level 4.
         #[prost(message, tag = "39")]
         Recode(super::Recode),
-        /// This change needs level 5.
+        /// These changes need level 5.
         #[prost(message, tag = "40")]
         TakeOverByTenant(super::TakeOverByTenant),
+        #[prost(message, tag = "41")]
+        KeepOld(super::KeepOld),
     }
 }
 /// Revokes all certificates that were issued to an identity until a time, and their renewals.
@@ -7653,9 +7860,9 @@ pub struct PlanRecode {
     #[prost(message, optional, tag = "1")]
     pub order: ::core::option::Option<Recode>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PlanRecodeReply {
-    /// The bytes of objects to recode. For a bucket, they are estimated from its counters.
+    /// The bytes of objects to recode. For a large bucket, they are estimated from its first versions.
     #[prost(uint64, tag = "1")]
     pub bytes: u64,
     /// Their shards before and after, parity included.
@@ -7680,6 +7887,26 @@ pub struct PlanRecodeReply {
     /// The expected rate on hard disks.
     #[prost(uint64, tag = "9")]
     pub bytes_per_s: u64,
+    #[prost(message, optional, tag = "10")]
+    pub effects: ::core::option::Option<Effects>,
+    /// The bytes of objects that keep their stronger code, since other versions share them. They are not among `bytes`.
+    #[prost(uint64, tag = "11")]
+    pub staying_bytes: u64,
+}
+/// Asks for the effects of `SetProfile` or of `SetBucketProfile`, without making the change.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlanProfile {
+    /// Exactly one of the two is set. Their command ids are empty.
+    #[prost(message, optional, tag = "1")]
+    pub set_profile: ::core::option::Option<SetProfile>,
+    #[prost(message, optional, tag = "2")]
+    pub set_bucket_profile: ::core::option::Option<SetBucketProfile>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlanProfileReply {
+    /// The moves that a larger failure domain needs, with the effects.
+    #[prost(message, optional, tag = "1")]
+    pub plan: ::core::option::Option<TaskPlan>,
 }
 /// Asks which extents have the bytes of an extent now.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8315,7 +8542,7 @@ pub struct Command {
     pub following: ::prost::alloc::vec::Vec<Command>,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 156, 157, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 158, 159, 160, 161, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 170, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 156, 157, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 158, 159, 160, 161, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 170, 171, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -8465,6 +8692,8 @@ pub mod command {
         ImportVersions(super::ImportVersions),
         #[prost(message, tag = "170")]
         ReturnVersions(super::ReturnVersions),
+        #[prost(message, tag = "171")]
+        ClearDisk(super::ClearDisk),
         #[prost(message, tag = "67")]
         StagePiece(super::StagePiece),
         #[prost(message, tag = "68")]
@@ -9495,6 +9724,9 @@ pub struct WhatIfReply {
     /// Why the metadata service would stop; empty if a majority is left.
     #[prost(string, tag = "21")]
     pub no_majority: ::prost::alloc::string::String,
+    /// Compares the present cluster with the one after the repair or the rebalance.
+    #[prost(message, optional, tag = "22")]
+    pub effects: ::core::option::Option<Effects>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Amount {
@@ -9535,7 +9767,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 281, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 280, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -9659,6 +9891,8 @@ pub mod request {
         EndMaintenance(super::EndMaintenance),
         #[prost(message, tag = "255")]
         SetNodeLimits(super::SetNodeLimits),
+        #[prost(message, tag = "281")]
+        ClearDisk(super::ClearDisk),
         #[prost(message, tag = "95")]
         GetUpgrade(super::GetUpgrade),
         #[prost(message, tag = "96")]
@@ -9759,6 +9993,8 @@ pub mod request {
         WhatIf(super::WhatIf),
         #[prost(message, tag = "258")]
         PlanRecode(super::PlanRecode),
+        #[prost(message, tag = "280")]
+        PlanProfile(super::PlanProfile),
         #[prost(message, tag = "259")]
         NoteKeptBackups(super::NoteKeptBackups),
         #[prost(message, tag = "260")]
@@ -9844,7 +10080,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 281, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 280, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -9966,6 +10202,8 @@ pub mod response {
         EndMaintenance(super::EndMaintenanceReply),
         #[prost(message, tag = "255")]
         SetNodeLimits(super::SetNodeLimitsReply),
+        #[prost(message, tag = "281")]
+        ClearDisk(super::ClearDiskReply),
         #[prost(message, tag = "95")]
         GetUpgrade(super::GetUpgradeReply),
         #[prost(message, tag = "96")]
@@ -10062,6 +10300,8 @@ pub mod response {
         WhatIf(super::WhatIfReply),
         #[prost(message, tag = "258")]
         PlanRecode(super::PlanRecodeReply),
+        #[prost(message, tag = "280")]
+        PlanProfile(super::PlanProfileReply),
         #[prost(message, tag = "259")]
         NoteKeptBackups(super::NoteKeptBackupsReply),
         #[prost(message, tag = "260")]

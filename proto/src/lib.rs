@@ -13,6 +13,7 @@ pub mod checksum;
 pub mod commands;
 #[cfg(feature = "crypto")]
 pub mod digest;
+pub mod effects;
 pub mod error;
 mod expiry;
 pub mod frame;

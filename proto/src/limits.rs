@@ -153,6 +153,8 @@ pub const PURGE_PERCENT: u8 = 80;
 pub const RECODE_PERCENT: u8 = PURGE_PERCENT - 5;
 /// A recoding usually keeps old extents as long as backups are usually kept.
 pub const RECODE_KEEP_MS: u64 = 7 * DAY_MS;
+/// The longest time for old extents. They take the room of new data, so a slip of the unit must not keep them for decades.
+pub const RECODE_KEEP_MS_MAX: u64 = 366 * DAY_MS;
 /// A put may begin with a grant from before a change of profile, and may then take as long as a grant lasts.
 pub const FORMER_PROFILE_MS: u64 = 2 * GRANT_MS;
 /// Most old extents in one batch of a recoding.

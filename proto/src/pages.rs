@@ -42,6 +42,14 @@ impl wire::GetStatus {
     }
 }
 
+impl wire::DiskHistory {
+    /// The events since an operator has last cleared the warnings, the oldest first.
+    pub fn open_events(&self) -> &[wire::DiskEvent] {
+        let cleared = self.events.iter().rposition(|event| event.kind() == wire::DiskEventKind::Cleared);
+        &self.events[cleared.map_or(0, |at| at + 1)..]
+    }
+}
+
 impl wire::DiskStatus {
     /// The device of the disk, or the one on which it was last seen.
     pub fn device(&self) -> Option<&wire::Device> {

@@ -1,18 +1,19 @@
-//! `clusterctl health`: one line for each problem, with a stable code. docs/health.md explains each code.
+//! `clusterctl health`: each problem with a stable code, and with the whole advice. docs/health.md explains each code.
 //!
 //! The command prints *healthy* only if every group was verified within the scrub interval. Otherwise it prints what is
 //! not known.
 
 use std::process::ExitCode;
 
-use monitor::health::{Problem, Subject, not_known, notices};
+use monitor::health::{Entry, Problem, Subject, digest, not_known, notices, verdict};
 use monitor::sites::{common_point_ms, copies, is_behind, vault_name};
 use proto::{Timestamp, printable, wire};
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::shared::exit::EXIT_NOT_WHOLE;
-use crate::shared::output::{count, duration, table, view};
+use crate::shared::output::{count, duration};
+use crate::shared::screen;
 use crate::shared::session::Session;
 
 /// Prints the problems, the notices, and what is not known.
@@ -20,7 +21,7 @@ use crate::shared::session::Session;
 /// # Errors
 ///
 /// When no metadata server answers.
-pub(crate) async fn run(session: &Session) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(session: &Session, lists_all: bool) -> anyhow::Result<ExitCode> {
     let admin = session.admin().await?;
     let status = admin.status().await?;
     let notices = notices(&status, &admin.tenants().await?);
@@ -34,7 +35,10 @@ pub(crate) async fn run(session: &Session) -> anyhow::Result<ExitCode> {
         notices: notices.iter().map(Problem::to_json).collect(),
         vaults: vaults_json(&status),
     };
-    session.format.print(&json, || text(&status, &problems, &not_known) + &advice(&notices));
+    session.format.print(&json, || {
+        let listing = Listing { status: &status, width: screen::width(), lists_all };
+        listing.text(&problems, &notices, &not_known)
+    });
     Ok(if problems.is_empty() { ExitCode::SUCCESS } else { EXIT_NOT_WHOLE.into() })
 }
 
@@ -61,32 +65,52 @@ pub(crate) fn problems(session: &Session, status: &wire::GetStatusReply) -> anyh
     Ok(problems)
 }
 
-fn text(status: &wire::GetStatusReply, problems: &[Problem], not_known: &[String]) -> String {
-    let mut lines = vec![verdict(problems, not_known)];
-    lines.extend(recovery_points(status));
-    view(status, &lines.join("\n"))
+/// The way in which problems are printed.
+pub(crate) struct Listing<'a> {
+    pub(crate) status: &'a wire::GetStatusReply,
+    /// The columns of the terminal; `None` for a pipe.
+    pub(crate) width: Option<usize>,
+    /// Equal problems are not grouped.
+    pub(crate) lists_all: bool,
 }
 
-/// Describes the problems, or says that there is none, and lists what is not known.
-pub(crate) fn verdict(problems: &[Problem], not_known: &[String]) -> String {
-    let mut lines = Vec::new();
-    if !problems.is_empty() {
-        let row = |p: &Problem| vec![p.code.to_owned(), p.text.clone(), p.next.clone()];
-        lines.push(table(&["problem", "what", "next"], &[], problems.iter().map(row).collect()));
-    } else if not_known.is_empty() {
-        lines.push(
-            "healthy: no shard is missing, every node and disk answers, and every group was verified within the \
-             scrub interval"
-                .to_owned(),
-        );
-    } else {
-        lines.push(
-            "no known problem: no shard is missing according to the metadata, and every node and disk answers"
-                .to_owned(),
-        );
+impl Listing<'_> {
+    fn text(&self, problems: &[Problem], notices: &[Problem], not_known: &[String]) -> String {
+        let mut lines = vec![verdict(self.status, problems, not_known)];
+        lines.extend(self.lines("", problems, |entry| entry.problem.next.clone()));
+        lines.extend(self.lines("notice ", notices, |entry| entry.problem.next.clone()));
+        lines.extend(not_known.iter().map(|what| format!("not known: {what}")));
+        lines.extend(recovery_points(self.status));
+        lines.push(format!(
+            "as metadata server {} sees it, the leader of term {}",
+            self.status.leader_id, self.status.term
+        ));
+        screen::fit_into(&lines.join("\n"), self.width)
     }
-    lines.extend(not_known.iter().map(|what| format!("not known: {what}")));
-    lines.join("\n")
+
+    /// The code, the description and the `next` step of each problem. In a pipe, they share one line.
+    pub(crate) fn lines(
+        &self,
+        prefix: &str,
+        problems: &[Problem],
+        next: impl Fn(&Entry<'_>) -> String,
+    ) -> Vec<String> {
+        let entries = if self.lists_all {
+            problems.iter().map(Entry::from).collect()
+        } else {
+            digest(self.status, problems)
+        };
+        let gap = if self.width.is_some() { "\n    " } else { "  " };
+        let line = |entry: &Entry<'_>| {
+            format!(
+                "{prefix}{}  {}{gap}next: {}",
+                entry.problem.code,
+                printable(&entry.text()),
+                printable(&next(entry))
+            )
+        };
+        entries.iter().map(line).collect()
+    }
 }
 
 /// One line for each vault, with its oldest recovery point.
@@ -152,14 +176,6 @@ struct PointJson {
     trouble: Option<String>,
 }
 
-/// The lines of the notices, each after a line break.
-pub(crate) fn advice(notices: &[Problem]) -> String {
-    let line = |notice: &Problem| {
-        format!("\nnotice {}: {}; next: {}", notice.code, printable(&notice.text), printable(&notice.next))
-    };
-    notices.iter().map(line).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -186,23 +202,9 @@ mod tests {
             let mut status = wire::GetStatusReply { cluster_time_ms: 9000, ..Default::default() };
             status.sites.get_or_insert_default().copies =
                 vec![wire::CopyStatus { points: vec![point], ..Default::default() }];
-            let (said, vault) = (text(&status, &[], &[]), &vaults_json(&status)[0]);
+            let (said, vault) = (String::from_iter(recovery_points(&status)), &vaults_json(&status)[0]);
             assert!(said.ends_with(end), "{said}");
             assert_eq!([&vault["point_ms"], &vault["points"][0]["point_ms"]], [&time; 2]);
-        }
-    }
-
-    /// The command prints "healthy" only if there is no problem and everything is known.
-    #[test]
-    fn healthy_is_a_large_word() {
-        let problem =
-            Problem { code: "X", subject: Subject::Cluster, text: "it is".into(), next: "mend it".into() };
-        let unknown = ["whether disk 1 is whole".to_owned()];
-        assert!(verdict(&[], &[]).starts_with("healthy"));
-        for (problems, not_known) in [(vec![problem], &[][..]), (vec![], &unknown)] {
-            let said = verdict(&problems, not_known);
-            assert!(!said.contains("healthy"), "{said}");
-            assert!(not_known.iter().all(|what| said.contains(what)), "{said}");
         }
     }
 }

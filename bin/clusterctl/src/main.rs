@@ -48,6 +48,7 @@ mod shared;
 mod status;
 mod task;
 mod tenant;
+mod tree;
 mod upgrade;
 mod upload;
 mod usage;

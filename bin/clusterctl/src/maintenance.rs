@@ -36,7 +36,7 @@ pub(crate) enum Command {
     },
     /// List the nodes in maintenance.
     Ls,
-    /// End a maintenance early. The slots of disks that are still away are then rebuilt elsewhere.
+    /// End a maintenance early. The slots of disks that are still away are then rebuilt elsewhere, unless that is an outage.
     End(Place),
 }
 
@@ -122,7 +122,11 @@ async fn end(session: &Session, daemons: Daemons) -> anyhow::Result<()> {
             .join("\n"),
     });
     let is_away = |disk: &wire::Disk| ended.contains(&disk.node) && monitor::summary::is_down(&after, disk);
-    if monitor::summary::served_disks(&after).any(|(disk, _)| is_away(disk)) {
+    if monitor::summary::awaited_disks(&after).into_iter().any(is_away) {
+        note(
+            "some of its disks are still down. That counts as an outage, so their slots are not rebuilt: see `clusterctl health`",
+        );
+    } else if monitor::summary::served_disks(&after).any(|(disk, _)| is_away(disk)) {
         note(
             "some of its disks are still down, so their slots will be rebuilt elsewhere: see `clusterctl health`",
         );

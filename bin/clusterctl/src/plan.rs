@@ -8,12 +8,12 @@ use monitor::page::Language;
 use placement::{ClusterMap, FailureDomain, Profile};
 use planner::report::{self, Report};
 use planner::{Comparison, Costs, Present, Wish};
-use proto::units::Count;
 use proto::{ByteSize, wire};
 
 use crate::profile::DomainName;
 use crate::shared::arguments::Rate;
 use crate::shared::output::{Format, line, table};
+use crate::shared::screen::fit;
 use crate::shared::session::Session;
 
 pub(crate) const NOTES: &str = "\
@@ -114,13 +114,13 @@ struct HardwareOptions {
 #[command(next_help_heading = "Prices and emissions")]
 struct CostOptions {
     /// The price of a disk, in any currency. Needs --node-price.
-    #[arg(long, value_name = "PRICE", value_parser = number, requires = "node_price")]
+    #[arg(long, value_name = "PRICE", value_parser = price, requires = "node_price")]
     disk_price: Option<f64>,
     /// The price of a node without its disks.
-    #[arg(long, value_name = "PRICE", value_parser = number, requires = "disk_price")]
+    #[arg(long, value_name = "PRICE", value_parser = price, requires = "disk_price")]
     node_price: Option<f64>,
     /// The price of a kWh.
-    #[arg(long, value_name = "PRICE", value_parser = number)]
+    #[arg(long, value_name = "PRICE", value_parser = price)]
     kwh_price: Option<f64>,
     /// The kg of CO2 equivalent for manufacturing a TB of disks.
     #[arg(long, value_name = "KG", value_parser = number)]
@@ -130,28 +130,54 @@ struct CostOptions {
     carbon_per_kwh: Option<f64>,
 }
 
-/// Accepts `1.5`, `1,5`, `1 500` and `1e15`. `1,500` has two meanings.
+/// Accepts `1.5`, `1,5`, `1 500`, `1,500,000` and `1e15`. `1,500` and `1.500` each have two meanings.
 fn number(text: &str) -> Result<f64, String> {
-    if let Ok(Count(count)) = text.parse() {
-        return Ok(count as f64);
+    let text = without_thousands(text.trim());
+    if let Some((whole, rest)) = text.split_once(['.', ','])
+        && (1..=3).contains(&whole.len())
+        && whole != "0"
+        && rest.len() == 3
+        && rest.bytes().all(|digit| digit.is_ascii_digit())
+    {
+        return Err(format!(
+            "this may be a fraction or have a separator of thousands: write {whole}{rest} or {whole}.{rest}0"
+        ));
     }
-    let text = text.trim();
-    let is_ambiguous = text.split_once(',').is_some_and(|(whole, rest)| whole != "0" && rest.len() == 3);
-    let parsed =
-        text.replace(',', ".").parse().ok().filter(|number| !is_ambiguous && (0.0..1e20).contains(number));
+    let parsed = text.replace(',', ".").parse().ok().filter(|number| (0.0..1e20).contains(number));
     parsed.ok_or_else(|| "write a positive number without a unit, such as 1500, 1.5 or 1e8".to_owned())
+}
+
+/// Removes the separators of thousands that cannot be a decimal separator: spaces, a sign that stands twice, and one before another.
+fn without_thousands(text: &str) -> String {
+    let is_separator = |sign: char| sign.is_whitespace() || matches!(sign, '_' | '.' | ',');
+    let signs = Vec::from_iter(text.chars().filter(|sign| is_separator(*sign)));
+    let Some(first) = signs.first().copied().filter(|first| signs.len() > 1 || !matches!(first, '.' | ','))
+    else {
+        return text.to_owned();
+    };
+    let has_three_digits = |group: &str| group.bytes().take_while(u8::is_ascii_digit).count() == 3;
+    if text.split(first).skip(1).all(has_three_digits) { text.replace(first, "") } else { text.to_owned() }
+}
+
+/// A number that may have the sign of its currency.
+fn price(text: &str) -> Result<f64, String> {
+    number(text.trim().trim_matches(['€', '$', '£']))
 }
 
 fn percent(text: &str) -> Result<f64, String> {
     number(text.trim_end().trim_end_matches('%'))
 }
 
+/// A whole number, which may end with `k` for thousands, `M` for millions or `G` for billions.
 fn count(text: &str) -> Result<u64, String> {
-    let whole = number(text)?.to_string().parse().ok();
-    // Without an exponent, a point may separate thousands.
-    whole
-        .filter(|_| !text.contains('.') || text.contains(['e', 'E']))
-        .ok_or_else(|| "write a whole number, such as 100000 or 1e8".to_owned())
+    let text = text.trim();
+    let factors = [('k', 1e3), ('M', 1e6), ('G', 1e9)];
+    let scaled = factors.into_iter().find_map(|(suffix, factor)| Some((text.strip_suffix(suffix)?, factor)));
+    let value = match scaled {
+        Some((digits, factor)) => (number(digits)? * factor).round(),
+        None => number(text)?,
+    };
+    value.to_string().parse().map_err(|_| "write a whole number, such as 100000, 100M or 1e8".to_owned())
 }
 
 /// Prints the comparison. A figure that is out of range ends the process as wrong usage.
@@ -253,14 +279,16 @@ impl Arguments {
 }
 
 fn text(report: Report) -> String {
-    let mut parts = vec![report.demand.join("\n")];
+    let mut parts = vec![
+        fit(&format!("{}\n{}", report.verdict, report.demand.join("\n"))),
+        fit(&report.notes.join("\n")),
+    ];
     if !report.columns.is_empty() {
         let header = Vec::from_iter([""].into_iter().chain(report.columns.iter().map(String::as_str)));
         let rows = report.rows.into_iter().map(|(label, cells)| [vec![label.to_owned()], cells].concat());
         parts.push(table(&header, &Vec::from_iter(1..header.len()), rows.collect()));
     }
-    parts.push(format!("{}\n{}", report.verdict, report.notes.join("\n")));
-    parts.push(format!("Assumptions:\n  {}", report.assumptions.join("\n  ")));
+    parts.push(fit(&format!("Assumptions:\n  {}", report.assumptions.join("\n  "))));
     parts.join("\n\n").replace('\u{a0}', " ")
 }
 
@@ -276,8 +304,16 @@ mod tests {
         {
             assert_eq!(percent(text), Ok(expected), "{text}");
         }
-        assert_eq!(count("1.5e8"), Ok(150_000_000));
-        for wrong in ["", "-1", "NaN", "inf", "5,000", "100.000", "1e-1", "9e19", "10M"] {
+        for text in ["1.5e8", "150M", "0,15 G", "150,000,000", "150.000.000", "150\u{202f}000\u{202f}000"] {
+            assert_eq!(count(text), Ok(150_000_000), "{text}");
+        }
+        for (text, expected) in
+            [("349,90 €", 349.9), ("$6,000.50", 6000.5), ("6 000,50", 6000.5), ("0.152", 0.152)]
+        {
+            assert_eq!(price(text), Ok(expected), "{text}");
+        }
+        assert!(price("6.000").unwrap_err().contains("write 6000 or 6.0000"));
+        for wrong in ["", "-1", "NaN", "inf", "5,000", "100.000", "1e-1", "9e19", "10m", "1,00,000", "1 50"] {
             assert!(count(wrong).is_err(), "{wrong}");
         }
     }

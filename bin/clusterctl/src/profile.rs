@@ -5,8 +5,10 @@ use placement::{ClusterMap, FailureDomain, check_group, check_hardware};
 use proto::{ByteSize, ErrorCode, Failure, ProfileName, wire};
 use serde::Serialize;
 
-use crate::shared::output::{count, domain, note, size, table};
+use crate::shared::effects;
+use crate::shared::output::{count, domain, duration, labelled, note, size, table};
 use crate::shared::question::ask;
+use crate::shared::screen::fit;
 use crate::shared::session::Session;
 
 /// The commands for profiles.
@@ -21,7 +23,7 @@ pub(crate) enum Command {
         /// The new failure domain.
         #[arg(long, value_name = "DOMAIN")]
         failure_domain: DomainName,
-        /// Only show how many groups would move.
+        /// Only show the plan.
         #[arg(long)]
         dry_run: bool,
         /// Do not ask for confirmation.
@@ -67,19 +69,43 @@ async fn set_failure_domain(
     let kind = domain(wanted.into());
     let map = ClusterMap::try_from(admin.map().await?)?;
     let (moving, all) = groups_to_move(&map, name, FailureDomain::from_wire(wanted.into())?)?;
-    let plan =
-        format!("{moving} of {} of profile {name} would move slots to another {kind}", count(all, "group"));
+    let set =
+        wire::SetProfile { name: name.to_string(), failure_domain: wanted.into(), ..Default::default() };
+    let change = wire::PlanProfile { set_profile: Some(set), ..Default::default() };
+    let plan = effects::of_profile_change(&admin, change).await?.unwrap_or_default();
+    let mut lines = vec![format!(
+        "{moving} of {} of profile {name} would move slots to another {kind}",
+        count(all, "group")
+    )];
+    if plan.slots > 0 {
+        let time = match plan.limit_bytes_per_s {
+            0 => String::new(),
+            limit => format!(", in {} at {}/s", duration(plan.bytes.div_ceil(limit)), size(limit)),
+        };
+        lines.push(labelled("moves", &format!("{}, {}{time}", count(plan.slots, "slot"), size(plan.bytes))));
+    }
+    lines.extend(effects::lines(plan.effects.as_ref(), 10));
+    let text = fit(&lines.join("\n"));
     if is_dry_run {
         let value = DomainPlanJson {
             name: name.as_str().to_owned(),
             failure_domain: kind,
             groups: all,
             groups_to_move: moving,
+            bytes: plan.effects.as_ref().map(|_| plan.bytes),
+            effects: effects::to_json(plan.effects.as_ref()),
         };
-        session.format.print(&value, || plan);
+        session.format.print(&value, || text);
+    } else {
+        text.lines().for_each(note);
+    }
+    if !plan.shortage.is_empty() {
+        return Err(Failure::new(ErrorCode::NoLegalPlace, plan.shortage).into());
+    }
+    effects::check(plan.effects.as_ref())?;
+    if is_dry_run {
         return Ok(());
     }
-    note(&plan);
     ask(
         session,
         yes,
@@ -112,6 +138,8 @@ struct DomainPlanJson {
     failure_domain: &'static str,
     groups: u64,
     groups_to_move: u64,
+    bytes: Option<u64>,
+    effects: Option<effects::EffectsJson>,
 }
 
 /// The number of groups that would break the new policy, and of all groups of the profile and its companion.

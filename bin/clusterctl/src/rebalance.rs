@@ -6,18 +6,18 @@ use proto::wire;
 use proto::wire::{TaskKind, TaskState};
 
 use crate::shared::session::Session;
+use crate::task;
 use crate::task::moved::MoveOptions;
-use crate::task::{self, pace, print};
 
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub(crate) enum Command {
     /// Show the progress.
     Status,
-    /// Pause: no further moves begin.
+    /// Pause: no further moves begin, and moves under way stop. Repairs go on.
     Pause,
     /// Resume after a pause.
     Resume,
-    /// Cancel. Slots that have moved stay on their new disks.
+    /// Cancel. Slots that have moved stay on their new disks, and moves under way end at the limit of the task.
     Cancel,
 }
 
@@ -47,7 +47,7 @@ async fn rebalance_status(session: &Session) -> anyhow::Result<()> {
     let Some(task) = rebalances.max_by_key(|task| (task.is_active(), task.id)) else {
         bail!("there was no rebalance: begin one with `clusterctl rebalance`");
     };
-    print(session, task, pace(&tasks, task.id));
+    task::print(session, &tasks, task);
     Ok(())
 }
 
@@ -64,6 +64,5 @@ async fn set_rebalance(session: &Session, state: TaskState) -> anyhow::Result<()
         bail!("no rebalance is running: see `clusterctl task ls`");
     };
     let set = wire::SetTask { id: task.id, state: state.into(), ..Default::default() };
-    print(session, &admin.set_task(set).await?, None);
-    Ok(())
+    task::set_and_print(session, &admin, set).await
 }

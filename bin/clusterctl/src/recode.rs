@@ -13,9 +13,11 @@ use serde::Serialize;
 
 use crate::prove;
 use crate::shared::approval::{Request, RequestJson};
+use crate::shared::effects;
 use crate::shared::json::ToleranceJson;
 use crate::shared::output::{count, duration, labelled, size, tolerance};
 use crate::shared::question::ask;
+use crate::shared::screen::fit;
 use crate::shared::session::Session;
 use crate::task::{self, TaskJson, TaskOptions, watch};
 
@@ -31,7 +33,7 @@ pub(crate) struct Arguments {
     /// The new profile. The buckets get it for their new puts, too.
     #[arg(long, value_name = "PROFILE")]
     to: ProfileName,
-    /// Keep the old shards at least this long. They also stay while a backup needs them. Default: 7d.
+    /// Keep the old shards at least this long, at most 366d. They also stay while a backup needs them. Default: 7d.
     #[arg(long, value_name = "PERIOD")]
     keep_old: Option<Period>,
     /// Accept a profile that tolerates fewer failures. A second operator has to approve that.
@@ -69,8 +71,11 @@ impl Arguments {
     fn check_running(&self, task: &wire::Task, order: &wire::Recode) -> anyhow::Result<()> {
         let id = task.id;
         ensure!(
-            self.keep_old.is_none_or(|period| period.0 == order.keep_ms)
-                && self.allow_weaker <= order.may_weaken,
+            self.keep_old.is_none_or(|period| period.0 == order.keep_ms),
+            "task {id} runs already, to {order}. To change that time: clusterctl task keep-old {id} PERIOD"
+        );
+        ensure!(
+            self.allow_weaker <= order.may_weaken,
             "task {id} runs already, to {order}. For other options, first type: clusterctl task cancel {id}"
         );
         ensure!(
@@ -99,9 +104,11 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         result.plan = Some(plan_json(&order, &plan));
         if options.dry_run {
             session.format.print(&result, || plan_text(&order, &plan));
+            effects::check(plan.effects.as_ref())?;
             return Ok(ExitCode::SUCCESS);
         }
         session.say(&plan_text(&order, &plan));
+        effects::check(plan.effects.as_ref())?;
         ensure!(
             order.may_weaken || !plan.is_weaker,
             "{} is the weaker profile: choose another one, or add --allow-weaker",
@@ -177,6 +184,8 @@ fn plan_json(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> PlanJson {
         weaker: plan.is_weaker,
         bytes_per_s: plan.bytes_per_s,
         seconds: seconds(order, plan),
+        staying_bytes: plan.staying_bytes,
+        effects: effects::to_json(plan.effects.as_ref()),
     }
 }
 
@@ -193,6 +202,8 @@ struct PlanJson {
     weaker: bool,
     bytes_per_s: u64,
     seconds: Option<u64>,
+    staying_bytes: u64,
+    effects: Option<effects::EffectsJson>,
 }
 
 fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {
@@ -217,7 +228,8 @@ fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {
             )
         },
     );
-    let remark = if order.bucket.is_empty() {
+    // A leader before 0.5.0 has only the counters of the bucket.
+    let remark = if order.bucket.is_empty() || plan.effects.is_some() {
         ""
     } else {
         " and its deleted versions, unless they have the new profile"
@@ -229,7 +241,6 @@ fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {
             &format!("get the new profile in {}", count(plan.buckets.into(), "more bucket")),
         ),
         labelled("shards", &format!("{stored_before} now, {stored_after} afterwards")),
-        labelled("tolerates", &format!("{before} now; {after} afterwards")),
         labelled("room", &room),
         labelled(
             "keeps",
@@ -237,6 +248,17 @@ fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {
         ),
         labelled("time", &time),
     ];
+    if plan.staying_bytes > 0 {
+        let text = format!(
+            "{} of objects keep their stronger code, since they share their bytes",
+            size(plan.staying_bytes)
+        );
+        lines.push(labelled("stays", &text));
+    }
+    lines.extend(effects::lines(plan.effects.as_ref(), 10));
+    if plan.effects.is_none() {
+        lines.push(labelled("survives", &format!("{before} now; {after} afterwards")));
+    }
     if order.keep_ms < RECODE_KEEP_MS {
         lines.push(labelled(
             "approval",
@@ -248,17 +270,15 @@ fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {
             "warning",
             "the new profile has less parity or a smaller failure domain, which needs --allow-weaker and a second operator",
         ));
-    } else if plan
-        .tolerance_before
-        .zip(plan.tolerance_after)
-        .is_some_and(|(old, new)| new.nodes < old.nodes || new.racks < old.racks)
+    } else if plan.effects.is_none()
+        && plan.tolerance_before.zip(plan.tolerance_after).is_some_and(|(old, new)| new.is_worse_than(old))
     {
         lines.push(labelled(
             "warning",
             "on the present hardware, the data will tolerate the loss of fewer nodes or racks",
         ));
     }
-    lines.join("\n")
+    fit(&lines.join("\n"))
 }
 
 #[cfg(test)]

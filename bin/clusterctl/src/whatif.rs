@@ -10,8 +10,10 @@ use serde_json::Value;
 
 use crate::can_stop::{not_counted, servers};
 use crate::shared::arguments::Rate;
+use crate::shared::effects;
 use crate::shared::json::ToleranceJson;
 use crate::shared::output::{count, duration, size, tolerance};
+use crate::shared::screen::fit;
 use crate::shared::session::Session;
 
 /// The question.
@@ -110,16 +112,17 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         repair: speed(answer.repair_limit_bytes_per_s),
         rebalance: speed(answer.rebalance_limit_bytes_per_s),
         free_bytes: free_bytes(&status, &answer),
+        keeps_reserve: Space::with(&status, &answer.profiles).reserved_rack().is_some(),
         growth: growth_bytes_per_day(&status),
         answer,
     };
     session.format.print(&outlook.to_json(), || {
         let lines = outlook.lines().into_iter().map(|(key, value)| format!("{key:<14}{value}\n"));
-        format!(
+        fit(&format!(
             "{}as metadata server {} sees it; nothing was changed",
             lines.collect::<String>(),
             status.leader_id
-        )
+        ))
     });
     Ok(())
 }
@@ -159,6 +162,8 @@ struct Outlook {
     repair: Speed,
     rebalance: Speed,
     free_bytes: u64,
+    /// The free bytes leave room to rebuild a rack.
+    keeps_reserve: bool,
     growth: Option<u64>,
 }
 
@@ -221,7 +226,8 @@ impl Outlook {
                         .to_owned(),
                 ));
             }
-        } else {
+        }
+        if answer.failed_disks.is_empty() && (answer.degraded.is_none() || !answer.new_nodes.is_empty()) {
             lines.push(("rebalance", transfer(answer.rebalance_bytes, self.rebalance)));
         }
         let fullest = if answer.shortage.is_empty() {
@@ -242,7 +248,7 @@ impl Outlook {
             if answer.profiles.is_empty() { "at most " } else { "" },
             size(self.free_bytes)
         );
-        if answer.profiles.iter().any(|profile| profile.is_used && !profile.reserve_rack.is_empty()) {
+        if self.keeps_reserve {
             free += " (beside the room to rebuild a rack)";
         }
         lines.push((
@@ -260,6 +266,7 @@ impl Outlook {
                 (_, None) => format!("after {free}; the growth is known after two days"),
             },
         ));
+        lines.extend(effects::rows(answer.effects.as_ref()));
         lines
     }
 
@@ -326,6 +333,7 @@ impl Outlook {
             metadata_stops: !answer.no_majority.is_empty(),
             fullest_permille: answer.fullest_permille,
             days_until_full: days_until_full(self.free_bytes, self.growth),
+            effects: effects::to_json(answer.effects.as_ref()),
         }
     }
 }
@@ -355,6 +363,7 @@ struct OutlookJson {
     metadata_stops: bool,
     fullest_permille: u32,
     days_until_full: Option<u64>,
+    effects: Option<effects::EffectsJson>,
 }
 
 /// A node that `--add` assumes.

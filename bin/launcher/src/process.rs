@@ -90,6 +90,12 @@ impl Daemon {
         (started_at(pid)? == started).then_some(pid)
     }
 
+    /// Whether the daemon runs, and is not about to end.
+    pub fn is_alive(&self) -> bool {
+        let stat = self.pid().and_then(|pid| fs::read_to_string(format!("/proc/{pid}/stat")).ok());
+        stat.is_some_and(|stat| !is_ending(&stat))
+    }
+
     /// Starts the daemon unless it is running. The log file is appended to.
     ///
     /// # Errors
@@ -109,9 +115,11 @@ impl Daemon {
         program: &Path,
         adapt: impl FnOnce(&mut Command),
     ) -> anyhow::Result<Option<Child>> {
-        if self.pid().is_some() {
+        if self.is_alive() {
             return Ok(None);
         }
+        // On a busy machine, a killed process keeps its files and ports for a while.
+        self.wait_gone(STOP_TIMEOUT)?;
         let mut command = self.command(program);
         let threads = env::var(THREADS).unwrap_or_else(|_| {
             // All bytes pass the gateway, which hashes a stream on one thread while it sends it on another.
@@ -232,6 +240,16 @@ fn start_time(stat: &str) -> Option<&str> {
     field(22).filter(|_| !has_ended)
 }
 
+/// Whether the process of this `/proc/PID/stat` has been killed, or has begun to exit.
+fn is_ending(stat: &str) -> bool {
+    const PF_EXITING: u64 = 0x4;
+    const SIGKILL_PENDING: u64 = 1 << 8;
+    let after_name = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
+    let bits = |number: usize| after_name.split_whitespace().nth(number - 3)?.parse::<u64>().ok();
+    bits(9).is_some_and(|flags| flags & PF_EXITING != 0)
+        || bits(31).is_some_and(|pending| pending & SIGKILL_PENDING != 0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -245,6 +263,13 @@ mod tests {
         assert_eq!(start_time(&stat("S", 1)), Some("4242"));
         assert_eq!(start_time(&stat("Z", 3)), Some("4242"));
         assert_eq!(start_time(&stat("Z", 1)), None);
+    }
+
+    #[test]
+    fn a_killed_process_is_ending() {
+        let stat = |flags, pending| format!("7 (a) b) S 1 7 7 0 -1 {flags} {}{pending} 0", "0 ".repeat(21));
+        assert!(!is_ending(&stat(0x40_0000, 0)));
+        assert!(is_ending(&stat(0x40_0004, 0)) && is_ending(&stat(0x40_0000, 256)));
     }
 
     /// A running process is recognised. An ended process, or one with another start time, is not.

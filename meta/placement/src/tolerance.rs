@@ -71,6 +71,16 @@ pub fn tolerance_of_written(
     worst_case(map, profile, &present(map, slots, missing, Some(written)))
 }
 
+/// The failures that data would tolerate with whole slots on these disks.
+pub(crate) fn tolerance_on(
+    map: &ClusterMap,
+    profile: &Profile,
+    disks: impl Iterator<Item = DiskId>,
+) -> Tolerance {
+    let present = slot_indices().zip(disks).filter(|(_, disk)| map.disk_health(*disk) != Health::Down);
+    worst_case(map, profile, &Vec::from_iter(present))
+}
+
 /// The slots with a readable shard, each with the disk that has the shard.
 fn present(
     map: &ClusterMap,

@@ -22,6 +22,8 @@ pub struct Comparison {
     pub(crate) wish: Wish,
     pub(crate) present: Option<Present>,
     pub(crate) candidates: Vec<Candidate>,
+    /// The hardware of the recommended profile that the data needs after one year, if the plan is for more years.
+    pub(crate) first_year: Option<Proposal>,
     /// The name of the recommended profile, or the smallest changes that together make the wish possible.
     pub verdict: Result<String, Vec<Obstacle>>,
 }
@@ -44,7 +46,26 @@ impl Comparison {
         wish.check()?;
         let candidates = evaluate(&wish, &profiles, present.as_ref());
         let verdict = judge(&wish, &candidates).map_err(|first| changes(wish.clone(), &profiles, first));
-        Ok(Self { wish, present, candidates, verdict })
+        let mut comparison = Self { wish, present, candidates, first_year: None, verdict };
+        comparison.first_year = comparison.plan_first_year();
+        Ok(comparison)
+    }
+
+    /// The recommended profile, with its hardware.
+    pub(crate) fn recommended(&self) -> Option<(&Candidate, &Proposal)> {
+        let name = self.verdict.as_ref().ok()?;
+        possible(&self.candidates).find(|(candidate, _)| candidate.profile.name().as_str() == name)
+    }
+
+    /// Disks get cheaper and wear out, so nobody should buy today what the data needs in five years.
+    fn plan_first_year(&self) -> Option<Proposal> {
+        let (candidate, last_year) = self.recommended()?;
+        let mut wish = self.wish.clone();
+        if wish.demand.growth_percent <= 0.0 || wish.demand.years <= 1 {
+            return None;
+        }
+        wish.demand.years = 1;
+        Proposal::new(&wish, &candidate.profile).ok().filter(|first| first.disks < last_year.disks)
     }
 }
 

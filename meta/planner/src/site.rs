@@ -42,6 +42,10 @@ pub struct Room {
     pub bytes: u64,
     /// The rule that more data would break.
     pub limit: Limit,
+    /// Whether the other racks can take the data of a lost one.
+    pub rebuilds_rack: bool,
+    /// The bytes of the tenants that would fit if no room were kept for that.
+    pub bytes_without_reserve: u64,
 }
 
 /// The rules that limit the fullness of disks.
@@ -89,9 +93,9 @@ impl<'a> Site<'a> {
                 .values()
                 .map(|disk| (disk.id, space_of(wish, &shape, disk.capacity_bytes)))
                 .collect(),
-            closed: BTreeSet::new(),
             backfill_full_percent: wish.fullness.backfill_full_percent.into(),
             full_percent: wish.fill_percent_max().into(),
+            ..Fills::default()
         };
         Ok(Self { wish, shape, disks, nodes: map.nodes().len() as u32, map, fills })
     }
@@ -138,18 +142,22 @@ impl<'a> Site<'a> {
         let layout = Layout::new(&self.map, &self.fills, |_| 0);
         let until_full = layout.capacity(&self.shape.profile).raw_bytes;
         let reserve = layout.reserve(&self.shape.profile);
-        let reserved = reserve.map(|reserve| {
-            DiskSpace::new(0, reserve.size_bytes).room_bytes(self.wish.fullness.near_full_percent.into())
+        let reserved = reserve.as_ref().map(|reserve| {
+            DiskSpace::new(0, reserve.counted_bytes()).room_bytes(self.wish.fullness.near_full_percent.into())
         });
         let (raw_bytes, limit) = match reserved {
             Some(reserved) if reserved < until_full => (reserved, Limit::RackReserve),
             _ => (until_full, Limit::Fullness),
         };
+        let of_tenants = |raw_bytes: u64| {
+            (raw_bytes as f64 * self.scale() / self.shape.expansion / self.wish.demand.deletion_factor())
+                as u64
+        };
         Room {
-            bytes: (raw_bytes as f64 * self.scale()
-                / self.shape.expansion
-                / self.wish.demand.deletion_factor()) as u64,
+            bytes: of_tenants(raw_bytes),
             limit,
+            rebuilds_rack: reserve.is_some(),
+            bytes_without_reserve: of_tenants(until_full),
         }
     }
 
@@ -170,7 +178,7 @@ fn slots_per_disk(profile: &Profile) -> u32 {
     profile.slots_per_disk().unwrap_or(SLOTS_PER_DISK)
 }
 
-fn domains_needed(profile: &Profile) -> u32 {
+pub(crate) fn domains_needed(profile: &Profile) -> u32 {
     profile.slots().div_ceil(profile.losses_max()) as u32
 }
 

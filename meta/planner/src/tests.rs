@@ -30,6 +30,26 @@ fn the_recommendation_follows_the_racks() {
     }
 }
 
+/// The report says why a fourth rack costs more disks, and what three racks cannot do. The difference is about the named reserve.
+#[test]
+fn the_report_explains_the_racks() {
+    let report = |racks| {
+        let mut wish = Wish::new(1_000 * TB, 100_000_000, racks, 20 * TB);
+        (wish.demand.growth_percent, wish.costs.disk_price, wish.costs.node_price) =
+            (12.0, Some(350.0), Some(6000.0));
+        let comparison = compare(&wish, &["rs-8-4"]);
+        let (_, proposal) = comparison.recommended().unwrap();
+        assert!(comparison.first_year.as_ref().unwrap().disks < proposal.disks * 2 / 3);
+        (proposal.disks, report::Report::new(&comparison, Language::English))
+    };
+    let [(three, of_three), (four, of_four)] = [3, 4].map(report);
+    assert!(of_three.verdict.contains("at a price of"), "{}", of_three.verdict);
+    assert!(of_three.notes[0].starts_with("The first year needs only"), "{of_three:?}");
+    assert!(of_three.notes[1].starts_with("On 3\u{a0}racks, a lost rack cannot be repaired"), "{of_three:?}");
+    let reserve: u64 = of_four.notes[1].split_whitespace().nth(4).unwrap().parse().unwrap();
+    assert!(reserve.abs_diff(four - three) <= 6, "{three} and {four} disks: {of_four:?}");
+}
+
 /// A proposal holds the data, and no site with fewer disks does.
 #[test]
 fn proposals_are_the_smallest_that_fit() {

@@ -167,7 +167,7 @@ impl Wish {
                 (64 << 20..=1 << 50).contains(&hardware.disk_bytes),
                 "--disk-size must be from 64MiB to 1PiB: give it a unit, as in 20TB",
             ),
-            (hardware.disk_bytes_per_s >= 1_000_000, "--disk-size-rate must be at least 1MB/s"),
+            (hardware.disk_bytes_per_s >= 1_000_000, "--disk-rate must be at least 1MB/s"),
             (
                 hardware.port_gbit_per_s.min(hardware.uplink_gbit_per_s) >= 0.01,
                 "--port and --uplink must be at least 0.01 Gbit/s",

@@ -30,7 +30,8 @@ impl Historian {
         let note = |report: &wire::DiskReport| wire::NoteDisk {
             disk: report.disk,
             device: report.device.clone(),
-            smart: report.smart,
+            // These two pass by themselves, and older servers do not know them.
+            smart: report.smart.map(|smart| wire::Smart { is_hot: false, has_warning: false, ..smart }),
             became_slow: false,
         };
         reports.map(note).filter(|note| state.is_news(note)).take(NOTES_MAX).map(Action::NoteDisk).collect()

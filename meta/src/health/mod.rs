@@ -1,6 +1,7 @@
 //! Failure detection: the leader's view of nodes and disks, from their heartbeats.
 
 pub(crate) mod busiest;
+pub(crate) mod duplicate_disks;
 pub mod duplicate_nodes;
 pub(crate) mod flapping;
 pub(crate) mod history;

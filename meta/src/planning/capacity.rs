@@ -7,7 +7,6 @@ use placement::{
 };
 use proto::{DiskId, wire};
 use state::MetaState;
-use state::features::profile_changes;
 use state::map::tasks::Task;
 
 /// The present layout. This visits each slot.
@@ -29,7 +28,7 @@ pub fn leaving_disks(state: &MetaState) -> BTreeSet<DiskId> {
 pub fn legalize(state: &MetaState, layout: &mut Layout<'_>) -> BTreeMap<String, CannotLeave> {
     let of_profile = |profile: &Profile| {
         let ids = Vec::from_iter(state.with_companion(profile.id()).map(Profile::id));
-        let shortage = layout.legalize(|group| group.below_policy && ids.contains(&group.profile))?;
+        let shortage = layout.legalize(|group| group.below_policy && ids.contains(&group.profile)).obstacle?;
         Some((profile.name().to_string(), shortage))
     };
     state
@@ -39,17 +38,6 @@ pub fn legalize(state: &MetaState, layout: &mut Layout<'_>) -> BTreeMap<String, 
         .filter(|profile| profile.small().is_some())
         .filter_map(of_profile)
         .collect()
-}
-
-/// The shortage that would keep the stored data of a profile from a larger failure domain. `apply` finds all other obstacles.
-pub fn shortage_for_domain(state: &MetaState, set: &wire::SetProfile, fills: &Fills) -> Option<CannotLeave> {
-    let changed = profile_changes::with_larger_domain(state, set).ok()?;
-    let mut map = state.map().clone();
-    for profile in &changed {
-        map.put_profile(profile.clone()).ok()?;
-    }
-    layout_of(state, &map, fills)
-        .legalize(|group| changed.iter().any(|profile| profile.id() == group.profile))
 }
 
 /// The room of each profile that buckets can have.
@@ -66,6 +54,9 @@ pub fn of_profiles(state: &MetaState, map: &ClusterMap, layout: &Layout<'_>) -> 
             degraded_bytes: capacity.degraded_bytes,
             limit: capacity.limit.as_ref().map(Domain::to_string).unwrap_or_default(),
             size_without_rack_bytes: reserve.as_ref().map_or(0, |reserve| reserve.size_bytes),
+            size_without_reserve_bytes: reserve
+                .as_ref()
+                .map_or(0, |reserve| reserve.size_without_reserve_bytes),
             reserve_rack: reserve.map(|reserve| reserve.rack.to_string()).unwrap_or_default(),
             shard_bytes: profile.shard_bytes(),
             safer_domain: safer_domain(map, profile).map(|kind| kind.to_string()).unwrap_or_default(),

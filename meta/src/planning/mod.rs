@@ -2,7 +2,9 @@
 
 pub mod capacity;
 pub mod demand;
+pub(crate) mod effects;
 pub mod metadata_room;
+pub(crate) mod profiles;
 pub mod room;
 pub mod voters;
 pub mod whatif;

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use env::KvRead;
 use placement::{
-    AdminState, ClusterMap, Disk, DiskSpace, Fills, Health, Layout, Node, StopCheck, Tolerance,
-    check_hardware, disks_in_outage,
+    AdminState, ClusterMap, Disk, Fills, Health, Layout, Node, StopCheck, Tolerance, check_hardware,
+    disks_in_outage,
 };
 use proto::wire::can_stop::Daemons;
 use proto::{DiskId, DiskUuid, GroupId, InvalidInput, NodeId, wire};
@@ -19,6 +19,7 @@ use state::{Error, MetaState};
 
 use crate::options::Options;
 use crate::planning::capacity::{layout, leaving_disks, of_profiles};
+use crate::planning::effects;
 use crate::planning::voters::Voters;
 
 /// The maximum number of new nodes in one query, and of disks in each.
@@ -74,20 +75,31 @@ pub fn what_if(
     let unreadable = judge_groups(state, kv, &map, &down, &mut reply)?;
     let now = layout(state, fills);
     reply.used_bytes = present().map(|disk| now.space(disk.id).used_bytes).fold(0, u64::saturating_add);
-    let fills = with_new_disks(state, &map, fills);
+
+    // The figures so far are those of the first moment. The rest is about the time after the repair, when absent disks are back.
+    let mut fills = fills.clone();
+    let before_map = fills.after_return(state.map());
+    let before_fills = fills.clone();
+    fills.away.retain(|disk| !failed.contains(disk));
+    fills.estimate(&map, map.disks().keys().copied().filter(|disk| !state.map().disks().contains_key(disk)));
+    let away_bytes =
+        fills.away.iter().filter_map(|disk| map.disks().get(disk)).filter(|disk| down.contains(&disk.id));
+    reply.capacity_bytes =
+        away_bytes.map(|disk| disk.capacity_bytes).fold(reply.capacity_bytes, u64::saturating_add);
     let change = Change {
         state,
         fills: &fills,
-        leaving: &down | &leaving_disks(state),
+        before: &effects::settled(state, &before_map, &before_fills),
+        leaving: &(&down - &fills.away) | &leaving_disks(state),
         unreadable,
         rebalances: failed.is_empty(),
     };
     if change.rebalances {
         let mut without = wire::WhatIfReply::default();
-        change.settle(state.map(), &mut without);
+        change.settle(&before_map, &mut without);
         reply.profiles_without_new_nodes = without.profiles;
     }
-    change.settle(&map, &mut reply);
+    change.settle(&fills.after_return(&map), &mut reply);
     judge_voters(state, question, voters, &mut reply)?;
     Ok(reply)
 }
@@ -96,6 +108,7 @@ pub fn what_if(
 struct Change<'a> {
     state: &'a MetaState,
     fills: &'a Fills,
+    before: &'a Layout<'a>,
     leaving: BTreeSet<DiskId>,
     unreadable: BTreeSet<GroupId>,
     rebalances: bool,
@@ -104,7 +117,7 @@ struct Change<'a> {
 impl Change<'_> {
     /// Repairs and rebalances, and describes the space that is left then.
     fn settle(&self, map: &ClusterMap, reply: &mut wire::WhatIfReply) {
-        let Self { state, fills, leaving, unreadable, rebalances } = self;
+        let Self { state, fills, before, leaving, unreadable, rebalances } = self;
         let map = if *rebalances { state.with_growth(map) } else { Cow::Borrowed(map) };
         let mut layout = Layout::new(&map, fills, |group| {
             if unreadable.contains(&group.id) { 0 } else { state.slot_bytes(group.id) }
@@ -118,31 +131,8 @@ impl Change<'_> {
             Some(obstacle) => reply.shortage = obstacle.to_string(),
         }
         reply.profiles = of_profiles(state, &map, &layout);
+        reply.effects = Some(effects::compare(state, fills, before, &layout));
     }
-}
-
-/// A new disk can use the same part of its capacity as the best of the present disks that are nearest to it in size.
-fn with_new_disks(state: &MetaState, map: &ClusterMap, fills: &Fills) -> Fills {
-    let of_disk = |disk: &Disk| {
-        fills.disks.get(&disk.id).map(|space| (disk.capacity_bytes, space.size_bytes, space.weight_bytes))
-    };
-    let known = BTreeSet::from_iter(
-        state.map().disks().values().filter(|disk| map.is_usable(disk)).filter_map(of_disk),
-    );
-    let mut fills = fills.clone();
-    for new in map.disks().values().filter(|disk| !state.map().disks().contains_key(&disk.id)) {
-        let Some(&(capacity, size, weight)) =
-            known.iter().rev().min_by_key(|(capacity, ..)| capacity.abs_diff(new.capacity_bytes))
-        else {
-            break;
-        };
-        let [size_bytes, weight_bytes] = [size, weight].map(|bytes| {
-            u64::try_from(u128::from(new.capacity_bytes) * u128::from(bytes) / u128::from(capacity))
-                .unwrap_or(u64::MAX)
-        });
-        fills.disks.insert(new.id, DiskSpace { used_bytes: 0, size_bytes, weight_bytes });
-    }
-    fills
 }
 
 /// Metadata servers fail with their site, their rack or their machine.

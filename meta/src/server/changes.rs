@@ -16,6 +16,7 @@ use state::tenants::public;
 use state::versions::rechecks;
 
 use super::service::{LeaderState, ServerState};
+use crate::health::duplicate_disks::Admission;
 use crate::raft::node::sequencer::{Proposer, Ticket};
 
 /// Beside other tenants, a command deletes at most this many keys, and the client sends the rest again. A command cannot be
@@ -53,18 +54,23 @@ impl<E: DaemonEnv> ServerState<E> {
     /// Registers a node, if the daemon that asks may be this node.
     pub(super) async fn register(
         &self,
-        register: wire::RegisterNode,
+        mut register: wire::RegisterNode,
         sender: &Sender,
     ) -> Result<Reply, Failure> {
         let (leadership, now) = (self.raft.leadership(), self.env.clock().now());
         if !leadership.leads || !self.raft.is_followed() {
             return Err(self.raft.not_leader_now());
         }
-        self.read_local(|state| {
+        let admission = self.read_local(|state| {
             let LeaderState { liveness, duplicates, .. } = &mut *self.leader_state(leadership.term);
-            duplicates.admit(state.map(), liveness, &register, now)
+            duplicates.admit(state.map(), liveness, &register, now)?;
+            Ok::<_, Failure>(Admission::apply(state.map(), liveness, &mut register, now))
         })?;
-        self.command(Call::RegisterNode(logged(register)), sender).await
+        let mut reply = self.command(Call::RegisterNode(logged(register)), sender).await?;
+        if let Reply::RegisterNode(registered) = &mut reply {
+            admission.complete(registered);
+        }
+        Ok(reply)
     }
 
     /// Proposes a requested change. Refuses it when too many changes wait for their commit.
@@ -222,6 +228,7 @@ fn shorten(delete: &mut wire::DeleteObjects) {
 
 /// A registration as the log has it, without the fields that servers of earlier versions would drop.
 fn logged(mut register: wire::RegisterNode) -> wire::RegisterNode {
+    register.takes_refusals = false;
     for disk in &mut register.disks {
         disk.set_trouble(wire::DiskTrouble::Unspecified);
         disk.usable_bytes = None;

@@ -157,9 +157,12 @@ impl<E: DaemonEnv> ServerState<E> {
                 self.scan(|state, kv| state.trace_extent(kv, &trace)).await.map(Reply::TraceExtent)
             }
             Call::PlanRecode(plan) => self
-                .search(|state, _| recode::plan(state, &plan.order.unwrap_or_default(), &self.fills(state)))
+                .search(|state, kv| {
+                    recode::plan(state, kv, &plan.order.unwrap_or_default(), &self.fills(state))
+                })
                 .await
                 .map(Reply::PlanRecode),
+            Call::PlanProfile(change) => self.plan_profile(&change).await.map(Reply::PlanProfile),
             Call::BeginBackup(begin) => self.begin_backup(begin).await.map(Reply::BeginBackup),
             Call::ReadBackup(read) => self.read_backup(&read).await.map(Reply::ReadBackup),
             Call::TransferLeader(to) => self.transfer_leader(to, timeout).await.map(Reply::TransferLeader),

@@ -21,7 +21,7 @@ use state::{Error, MetaState};
 use super::changes::Sender;
 use super::service::{LeaderState, Rows, ServerState, failed};
 use crate::leader::scrub::step;
-use crate::leader::tasks::pace::move_limit;
+use crate::leader::tasks::pace::{move_limit, move_limits};
 use crate::server::jobs::rounds::update_health;
 
 /// Number of substitute groups that are formed at a time, so that writers spread.
@@ -161,6 +161,10 @@ impl<E: DaemonEnv> ServerState<E> {
                 let may_register = duplicates.may_register(state.map(), liveness, &beat, now);
                 return Ok(wire::HeartbeatReply { may_register, ..Default::default() });
             }
+            let is_elsewhere = |report: &wire::DiskReport| {
+                state.map().disks().get(&proto::DiskId(report.disk)).is_some_and(|disk| disk.node != node)
+            };
+            let must_register = beat.disks.iter().any(is_elsewhere);
             liveness.heard(state.map(), node, incarnation, now, beat.disks)?;
             liveness.set_volumes(node, beat.volumes);
             known.insert(node, software);
@@ -175,6 +179,8 @@ impl<E: DaemonEnv> ServerState<E> {
                 work: assign::has_work(state, node),
                 repair_bytes_per_s: throttle.repair_bytes_per_s,
                 move_bytes_per_s: move_limit(state, node, &throttle),
+                move_limits: move_limits(state, node, &throttle),
+                must_register,
                 scrubs: step::orders(state, node),
                 level: state.level().number(),
                 may_register: false,

@@ -85,6 +85,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 leader_state.key_reports.lacking(state.sealing().current, self.env.clock().now());
         }
         reply.made_bytes_per_s_max = leader_state.pace.made_bytes_per_s_max();
+        reply.blocked_tasks = leader_state.pace.blocked(state);
         let out_disks = leader_state.liveness.last_out_disks();
         reply.disks_held_back = out_disks.held_back.iter().map(|disk| disk.0).collect();
         reply.disks_out = out_disks.disks.iter().map(|disk| disk.0).collect();
@@ -109,6 +110,7 @@ fn add_heartbeat(leader_state: &LeaderState, now: Monotonic, node: &Node, status
     let heard = leader_state.liveness.heard_ago(id, now);
     status.heard_ms_ago = heard.map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX));
     status.volumes = leader_state.liveness.volumes(id).to_vec();
+    status.refused_disks = leader_state.liveness.refused_disks(id).to_vec();
     status.rival = leader_state.duplicates.of(id, &leader_state.liveness, now);
     status.certificate_end_ms = leader_state.certificate_ends.get(&id).copied().unwrap_or_default();
     status.power = leader_state.power.get(&id).copied().flatten();

@@ -13,16 +13,31 @@ use super::changes::Sender;
 use super::service::{ServerState, failed};
 use crate::leader::deletion;
 use crate::leader::tasks::plan::plan;
-use crate::planning::capacity::shortage_for_domain;
+use crate::planning::profiles;
 use crate::planning::whatif::what_if;
 
 impl<E: DaemonEnv> ServerState<E> {
     /// Refuses a larger failure domain if the moves that it needs could not end.
     pub(super) async fn check_room_for_domain(&self, set: &wire::SetProfile) -> Result<(), Failure> {
         self.raft.linearize().await?;
-        let shortage =
-            self.read_at_low_priority(|state, _| shortage_for_domain(state, set, &self.fills(state)));
-        shortage.map_or(Ok(()), |shortage| Err(shortage.into()))
+        // `apply` finds all other obstacles.
+        let plan =
+            self.read_at_low_priority(|state, _| profiles::of_larger_domain(state, set, &self.fills(state)));
+        match plan {
+            Ok(plan) if !plan.shortage.is_empty() => {
+                Err(Failure::new(ErrorCode::NoLegalPlace, plan.shortage))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) async fn plan_profile(
+        &self,
+        change: &wire::PlanProfile,
+    ) -> Result<wire::PlanProfileReply, Failure> {
+        let mut plan = self.search(|state, _| profiles::plan(state, change, &self.fills(state))).await?;
+        plan.limit_bytes_per_s = self.limit(0, 0);
+        Ok(wire::PlanProfileReply { plan: Some(plan) })
     }
 
     /// Begins a task, or returns the running task that does the same. A drain that could not end is refused, and the
@@ -98,6 +113,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 tasks: state.task_rows().all().cloned().collect(),
                 cluster_time_ms,
                 paces: self.leader_state(term).pace.all(),
+                moves: state::features::status::moves_under_way(state),
             })
         })
     }

@@ -7,7 +7,7 @@ use wire::change_request::Change;
 use super::cluster::protection::sign;
 use super::*;
 use crate::leader::tasks::plan::plan;
-use crate::planning::capacity::shortage_for_domain;
+use crate::planning::profiles::of_larger_domain;
 use crate::planning::room::Room;
 
 #[test]
@@ -22,8 +22,9 @@ fn a_larger_failure_domain_needs_room() {
     cluster.done(Action::RegisterNode(register(4, 1)));
     let set = message!(SetProfile, name: "wide", failure_domain: wire::Domain::Rack);
     let closed = cluster.state.map().disks_of(proto::NodeId(4)).map(|disk| disk.id).collect();
-    assert!(shortage_for_domain(&cluster.state, &set, &Fills { closed, ..Fills::default() }).is_some());
-    assert_eq!(shortage_for_domain(&cluster.state, &set, &Fills::default()), None);
+    let shortage = |fills| of_larger_domain(&cluster.state, &set, &fills).unwrap().shortage;
+    assert_ne!(shortage(Fills { closed, ..Fills::default() }), "");
+    assert_eq!(shortage(Fills::default()), "");
 }
 
 /// The code 2+1 needs three disks, and only the two disks of one group with 1+1 have room.

@@ -16,9 +16,9 @@ pub enum Severity {
 pub enum Kind {
     /// A problem of the daemons, the disks or the stored shards. `clusterctl status --wait` waits until it ends.
     Storage,
-    /// A problem of a tenant, of a client's credentials or of the copy in a vault. It is no reason to delay maintenance.
+    /// A problem of a tenant, of a client's credentials, of a task or of the copy in a vault. It is no reason to delay maintenance.
     Tenant,
-    /// A sign that a working disk will fail. It is no reason to delay maintenance either.
+    /// A sign that a working disk is at risk. It is no reason to delay maintenance either.
     Wear,
     /// Advice for a cluster that works. It leaves the exit status 0.
     Notice,
@@ -132,6 +132,9 @@ codes! {
     DISK_WEARING, Wear, Warning, "5m", "clusterctl disk show {id}",
         "A disk shows signs of wear.",
         "Un disque montre des signes d’usure.";
+    DISK_HOT, Wear, Warning, "5m", "clusterctl disk show {id}",
+        "A disk is too hot. The cooling may have failed.",
+        "Un disque est trop chaud. Le refroidissement est peut-être en panne.";
     DISK_FAILED, Storage, Warning, "5m", "clusterctl disk replace {id} --dry-run",
         "A disk has failed.",
         "Un disque est en panne.";
@@ -171,6 +174,9 @@ codes! {
     BELOW_POLICY, Storage, Info, "6h", "clusterctl group ls --problems",
         "Some files are spread over fewer racks than planned. They move once enough racks are available.",
         "Certains fichiers sont répartis sur moins d’armoires que prévu. Ils seront déplacés dès qu’assez d’armoires seront disponibles.";
+    TASK_BLOCKED, Tenant, Warning, "1h", "clusterctl task ls",
+        "Work that the operators have begun on the storage cannot go on.",
+        "Une opération lancée par les exploitants sur le stockage ne peut pas se poursuivre.";
     MASS_DELETION, Tenant, Critical, "0s", "clusterctl tenant freeze {id}",
         "A large part of an organisation’s files was deleted or replaced. This may be an attack.",
         "Une grande partie des fichiers d’une collectivité a été supprimée ou remplacée. Il peut s’agir d’une attaque.";
@@ -219,6 +225,9 @@ codes! {
     MAINTENANCE, Notice, Info, "0s", "clusterctl maintenance ls",
         "The operators have announced work on a storage server.",
         "Les exploitants ont annoncé une intervention sur un serveur de stockage.";
+    TASK_PAUSED, Notice, Info, "1d", "clusterctl task ls",
+        "The operators have paused the copying of data between disks.",
+        "Les exploitants ont suspendu la copie des données entre les disques.";
     NODES_LIMITED, Notice, Info, "1h", "clusterctl node limit",
         "The operators have slowed down the copying of data between disks.",
         "Les exploitants ont ralenti la copie des données entre les disques.";
@@ -264,6 +273,9 @@ codes! {
     SAFER_DOMAIN, Notice, Warning, "1d", "clusterctl health",
         "The hardware would allow files to survive larger failures. An operator has to switch this on.",
         "Le matériel permettrait aux fichiers de survivre à des pannes plus larges. Un exploitant doit l’activer.";
+    RACK_RESERVE_SHORT, Notice, Info, "1d", "clusterctl whatif --add node",
+        "One rack is still too small to help with the repair if a whole other rack failed.",
+        "Une armoire est encore trop petite pour servir à la réparation si une autre armoire tombait en panne.";
     DISK_TOO_SMALL, Notice, Warning, "15m", "clusterctl health",
         "A disk is too small for the parts of large files.",
         "Un disque est trop petit pour les parties des gros fichiers.";

@@ -2,11 +2,13 @@
 
 mod certificates;
 mod codes;
+mod digest;
 mod known;
 mod notices;
 mod problems;
 mod protection;
 mod sealing;
+mod tasks;
 mod tenants;
 mod topology;
 mod vault;
@@ -17,6 +19,7 @@ use serde_json::{Value, json};
 
 pub use certificates::certificate_problem;
 pub use codes::{CODES, Code, Kind, Severity};
+pub use digest::{Entry, digest, verdict};
 pub use known::not_known;
 pub use notices::notices;
 pub use problems::problems;
@@ -52,7 +55,7 @@ impl Problem {
 
     /// The problem as JSON.
     pub fn to_json(&self) -> Value {
-        json!({ "code": self.code, "what": self.text, "next": self.next })
+        json!({ "code": self.code, "what": self.text, "next": self.next, "command": Entry::from(self).command() })
     }
 }
 

@@ -16,17 +16,13 @@ const QUOTA_NEAR_PERCENT: u64 = 90;
 
 /// Returns the notices.
 pub fn notices(status: &wire::GetStatusReply, tenants: &[wire::Tenant]) -> Vec<Problem> {
-    let of_cluster = [
-        purges_held(status),
-        undecided(status),
-        backups(status),
-        node_limits(status),
-        super::wear::stale_readings(status),
-    ];
+    let of_cluster = [purges_held(status), undecided(status), backups(status), node_limits(status)];
     let of_cluster = of_cluster.into_iter().flatten();
     let gateways = status.gateways.iter().filter_map(silent_gateway).chain(super::sealing::notices(status));
     of_cluster
         .chain(status.maintenance().iter().map(maintenance))
+        .chain(super::tasks::paused(status))
+        .chain(super::wear::stale_readings(status))
         .chain(gateways)
         .chain(super::vault::undrilled(status, false))
         .chain(tenants.iter().filter_map(quota))

@@ -10,15 +10,15 @@ use wire::{DiskTrouble, Duty};
 use super::certificates::certificates;
 use super::{Problem, Subject};
 use crate::space::Space;
-use crate::summary::{awaited_disks, is_member_up, served_disks};
+use crate::summary::{awaited_disks, counted_nodes, is_member_up, served_disks};
 use crate::text::{count, disk_place, health, size};
 
 /// A node whose last heartbeat is at most this many milliseconds old is responsive.
 const HEARD_MS_MAX: u64 = 2_500;
 /// The most nodes that one line names.
 const NODES_NAMED_MAX: usize = 8;
-const HEALS: &str =
-    "nothing to do: the cluster repairs this when the disks answer; to watch it: clusterctl group ls";
+pub(super) const HEALS: &str =
+    "nothing to do: the cluster repairs this when the disks answer; to watch it: clusterctl status --watch";
 const MAKE_ROOM: &str =
     "add disks, then clusterctl rebalance; or delete objects, then clusterctl tenant purge TENANT";
 
@@ -42,7 +42,9 @@ pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
         let report = status_of.report.clone().unwrap_or_default();
         disk_problems(status, disk, &report, status_of.slots, &mut list);
     }
+    refused_disks(status, &mut list);
     list.0.extend(super::wear::worn_disks(status));
+    list.0.extend(super::tasks::blocked(status));
     room(status, &mut list);
     list.0.extend(super::tenants::restrictions(status));
     list.0.extend(super::vault::delays(status));
@@ -324,10 +326,22 @@ fn disk_problems(
             aside.reason
         );
         let next = "start unresponsive nodes and disks again; the cluster then tries again. If all nodes and disks answer, the object \
-                    is lost: delete it, or put it again. To list all: clusterctl disk ls --json";
+                    is lost: delete it, or put it again. The problem then ends with the grace period, or with clusterctl tenant purge TENANT; to list all: clusterctl disk ls --json";
         list.add("SET_ASIDE", Subject::Disk(disk.id), text, &after_salvage(status, next));
     }
     contradictions(disk, &place, report, list);
+}
+
+/// Disks that the map does not have in their bays: copies, retired disks, and those of other clusters.
+fn refused_disks(status: &wire::GetStatusReply, list: &mut List) {
+    for (node, of_node) in counted_nodes(status).filter(|(node, _)| node.health() != wire::Health::Down) {
+        for wire::DiskRefusal { name, reason, .. } in &of_node.refused_disks {
+            let text = format!("node {} refuses the disk in {name}: {reason}", node.id);
+            let next =
+                format!("on node {}, unmount the disk in {name}, or mount an empty one there", node.id);
+            list.add("DISK_NOT_SERVED", Subject::Node(node.id), text, &next);
+        }
+    }
 }
 
 /// The code of a disk that does not serve, and what to do. Only a failed disk must be replaced.
@@ -385,8 +399,10 @@ fn contradictions(disk: &wire::Disk, place: &str, report: &wire::DiskReport, lis
     let text = format!(
         "the shards of {stripes} on {place} contradict one another, and it is not known which shards are wrong{first}"
     );
-    let next =
-        format!("verify the contents of the objects, then clusterctl scrub start --deep --disk {}", disk.id);
+    let next = format!(
+        "verify the contents of the objects, and put wrong ones again; after the grace period of the replaced versions: clusterctl scrub start --deep --disk {}",
+        disk.id
+    );
     list.add("CONTRADICTION", Subject::Disk(disk.id), text, &next);
 }
 
@@ -422,13 +438,10 @@ fn fullness(
 /// Checks whether the other racks have room for the data of the largest rack if it is lost.
 fn room(status: &wire::GetStatusReply, list: &mut List) {
     let (space, fullness) = (Space::of(status), status.fullness.unwrap_or_default());
-    let Some((rack, near)) = space.without_largest_rack(fullness.near_full_percent) else { return };
-    if near < space.used_bytes && fullness.near_full_percent > 0 {
-        let text = format!(
-            "if {rack} were lost, {} would not fit on the other disks below {} %",
-            size(space.used_bytes.saturating_sub(near)),
-            fullness.near_full_percent
-        );
+    let Some((_, near)) = space.without_largest_rack(fullness.near_full_percent) else { return };
+    if near < space.used_bytes
+        && let Some(text) = super::topology::rack_would_not_fit(status)
+    {
         list.add("SPACE_SHORT", Subject::Cluster, text, MAKE_ROOM);
     }
 }
@@ -442,14 +455,7 @@ fn healing(status: &wire::GetStatusReply, list: &mut List) {
         let text = format!("{} in total {slots}", count(status.extents_incomplete, "extent"));
         list.add("SHARDS_MISSING", Subject::Cluster, text, HEALS);
     }
-    if status.slots_rebuilding > 0 {
-        list.add(
-            "REBUILDING",
-            Subject::Cluster,
-            format!("{} being rebuilt", count(status.slots_rebuilding, "slot")),
-            HEALS,
-        );
-    }
+    list.0.extend(super::tasks::rebuilding(status));
     if status.groups_below_policy > 0 {
         let groups = count(status.groups_below_policy, "group");
         let shortage = status.profiles.iter().map(|profile| &profile.shortage).find(|text| !text.is_empty());
@@ -675,6 +681,15 @@ mod tests {
         let events = events.map(|kind| wire::DiskEvent { kind: kind.into(), ..Default::default() }).collect();
         avoided.disks[2].history = Some(wire::DiskHistory { events, ..Default::default() });
         codes.extend(self::codes(&avoided));
+        let mut held = status();
+        held.blocked_tasks = vec![wire::TaskPace::default()];
+        held.moves =
+            vec![wire::MovesUnderWay { state: wire::TaskState::Paused.into(), ..Default::default() }];
+        held.disks[0].report.get_or_insert_default().smart =
+            Some(wire::Smart { is_hot: true, ..Default::default() });
+        (held.profiles[0].size_without_rack_bytes, held.profiles[0].size_without_reserve_bytes) = (100, 2000);
+        assert_eq!(self::codes(&held), ["DISK_HOT", "TASK_BLOCKED"]);
+        codes.extend(self::codes(&held));
         let mut damaging = status();
         disk_of(&mut damaging, 1).damaged_shards = 17;
         assert_eq!(self::codes(&damaging), ["DISK_DAMAGING"]);
@@ -735,6 +750,7 @@ mod tests {
             troubled,
             undrilled,
             announced,
+            held,
             crate::tests::mislabelled(),
             wire::GetStatusReply { keys, ..status() },
         ] {

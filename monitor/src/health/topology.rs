@@ -7,6 +7,7 @@ use proto::wire;
 
 use super::notices::of_cluster;
 use super::{Problem, Subject};
+use crate::space::Space;
 use crate::summary::{counted_nodes, disks_up, is_member_up, racks, served_disks};
 use crate::text::{count, size};
 
@@ -32,6 +33,7 @@ pub(super) fn notices(status: &wire::GetStatusReply) -> impl Iterator<Item = Pro
         voters_without_rack(status),
         safer_domain(status),
         small_disks(status),
+        small_reserve(status),
         crowded(status),
     ]
     .into_iter()
@@ -125,6 +127,26 @@ pub fn small_disks(status: &wire::GetStatusReply) -> Option<Problem> {
     (bytes_max < profile.shard_bytes.into()).then(|| {
         of_cluster("DISK_TOO_SMALL", text, "use larger disks, or a profile with a smaller --shard-size")
     })
+}
+
+/// Says how much of the data would not fit on the other racks if the largest one were lost.
+pub(super) fn rack_would_not_fit(status: &wire::GetStatusReply) -> Option<String> {
+    let level = status.fullness.map(|levels| levels.near_full_percent).filter(|level| *level > 0)?;
+    let (rack, bytes) = Space::of(status).shortage_without_largest_rack(level)?;
+    Some(format!("if {rack} were lost, {} would not fit on the other disks below {level} %", size(bytes)))
+}
+
+/// The racks are so unequal that no cluster of this size could keep the reserve. That is no worse than before the small rack came.
+fn small_reserve(status: &wire::GetStatusReply) -> Option<Problem> {
+    let space = Space::of(status);
+    let (_, near) = space.without_largest_rack(status.fullness?.near_full_percent)?;
+    if near < space.used_bytes {
+        // SPACE_SHORT says it.
+        return None;
+    }
+    let text = format!("{}, because the racks are few, or one is much smaller", rack_would_not_fit(status)?);
+    let next = "puts go on; to make the repair of a rack possible, add nodes to the smallest rack, then clusterctl rebalance";
+    Some(of_cluster("RACK_RESERVE_SHORT", text, next))
 }
 
 /// While disks are away or slots move, the best spread is not known.

@@ -4,7 +4,6 @@ use proto::limits::DAY_MS;
 use proto::wire;
 use wire::DiskEventKind;
 
-use super::notices::of_cluster;
 use super::{Problem, Subject};
 use crate::summary::served_disks;
 use crate::text::{count, disk_place, duration};
@@ -15,24 +14,33 @@ const DEFECTS_DAYS: u64 = 30;
 const SLOW_TIMES: usize = 3;
 const SLOW_DAYS: u64 = 7;
 
-/// The notice that readings of SMART have stopped. A device without any reading may have no SMART.
-pub(super) fn stale_readings(status: &wire::GetStatusReply) -> Option<Problem> {
-    let is_stale = |(_, of_disk): &(&wire::Disk, &wire::DiskStatus)| {
-        let smart = of_disk.report.as_ref().and_then(|report| report.smart);
-        smart.is_some_and(|smart| smart.read_ms.abs_diff(status.cluster_time_ms) > DAY_MS)
-    };
-    let stale = Vec::from_iter(served_disks(status).filter(is_stale));
-    let (first, _) = stale.first()?;
-    let text = format!(
-        "the SMART data of {} is not from the last day, such as that of {}",
-        count(stale.len() as u64, "disk"),
-        disk_place(first)
-    );
-    Some(of_cluster(
-        "SMART_STALE",
-        text,
-        &format!("on node {}: systemctl status cadole-smart.service", first.node),
-    ))
+/// A notice for each disk whose readings of SMART have stopped. A device that never had a reading may have no SMART.
+pub(super) fn stale_readings(status: &wire::GetStatusReply) -> Vec<Problem> {
+    let mut notices = Vec::new();
+    for (disk, of_disk) in served_disks(status) {
+        let Some(report) = &of_disk.report else { continue };
+        let had_readings = of_disk.history.as_ref().is_some_and(|history| history.defects.is_some());
+        let state = match report.smart {
+            Some(smart) if !is_recent(status, smart) => "is not from the last day",
+            // Only a node that has the disk open reads its device.
+            None if had_readings && report.device.is_some() => "can no longer be read",
+            _ => continue,
+        };
+        notices.push(Problem {
+            code: "SMART_STALE",
+            subject: Subject::Disk(disk.id),
+            text: format!("the SMART data of {} {state}", disk_place(disk)),
+            next: format!(
+                "on node {}: systemctl start cadole-smart.service; if this notice stays, check the disk with smartctl",
+                disk.node
+            ),
+        });
+    }
+    notices
+}
+
+fn is_recent(status: &wire::GetStatusReply, smart: wire::Smart) -> bool {
+    smart.read_ms.abs_diff(status.cluster_time_ms) <= DAY_MS
 }
 
 pub(super) fn worn_disks(status: &wire::GetStatusReply) -> Vec<Problem> {
@@ -40,11 +48,20 @@ pub(super) fn worn_disks(status: &wire::GetStatusReply) -> Vec<Problem> {
     for (disk, of_disk) in served_disks(status).filter(|(disk, _)| disk.duty() == wire::Duty::Unspecified) {
         let age_ms = |event: &wire::DiskEvent| status.cluster_time_ms.saturating_sub(event.time_ms);
         let recent = |kind, days: u64| {
-            let events = of_disk.history.iter().flat_map(|history| &history.events);
+            let events = of_disk.history.iter().flat_map(wire::DiskHistory::open_events);
             Vec::from_iter(events.filter(|event| event.kind() == kind && age_ms(event) / DAY_MS < days))
         };
         let mut add = |code, text: String| {
-            let next = format!("clusterctl disk show {0}, then clusterctl disk replace {0}", disk.id);
+            let id = disk.id;
+            let next = match code {
+                "DISK_HOT" => format!(
+                    "check the cooling of node {}; the problem ends with the next cool reading",
+                    disk.node
+                ),
+                _ => format!(
+                    "clusterctl disk show {id}, then clusterctl disk replace {id}; if the cause was not the disk: clusterctl disk clear {id}"
+                ),
+            };
             problems.push(Problem {
                 code,
                 subject: Subject::Disk(disk.id),
@@ -68,6 +85,14 @@ pub(super) fn worn_disks(status: &wire::GetStatusReply) -> Vec<Problem> {
                 ),
             );
         }
+        let current = smart.filter(|smart| is_recent(status, *smart)).unwrap_or_default();
+        if current.has_warning && !current.is_failing {
+            add("DISK_WEARING", "has a warning in its SMART data, which smartctl names".to_owned());
+        }
+        if current.is_hot {
+            let celsius = current.celsius.map(|celsius| format!(", at {celsius} °C")).unwrap_or_default();
+            add("DISK_HOT", format!("is outside its range of temperature{celsius}"));
+        }
         let slow = recent(DiskEventKind::Slow, SLOW_DAYS).len();
         if slow >= SLOW_TIMES {
             add("DISK_OFTEN_SLOW", format!("became slow at least {slow} times in the last {SLOW_DAYS} days"));
@@ -78,7 +103,7 @@ pub(super) fn worn_disks(status: &wire::GetStatusReply) -> Vec<Problem> {
 
 #[cfg(test)]
 mod tests {
-    use DiskEventKind::{DefectsGrew, ExpectsFailure, Slow};
+    use DiskEventKind::{Cleared, DefectsGrew, ExpectsFailure, Slow};
 
     use super::*;
     use crate::health::Kind;
@@ -108,6 +133,8 @@ mod tests {
             (&[Slow, Slow, Slow, DefectsGrew], 7, "DISK_WEARING"),
             (&[DefectsGrew], 30, ""),
             (&[ExpectsFailure], 900, "DISK_WEARING"),
+            (&[Slow, Slow, ExpectsFailure, Cleared, Slow], 0, ""),
+            (&[Cleared, DefectsGrew], 0, "DISK_WEARING"),
         ] {
             assert_eq!(
                 codes(kinds, days_ago, wire::Duty::Unspecified),

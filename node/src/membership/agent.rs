@@ -16,7 +16,7 @@ use env::rpc::Tally;
 use env::{Clock, DaemonEnv, Net};
 use futures_util::future::join4;
 
-use proto::{ClusterId, Detail, DiskId, DiskUuid, ErrorCode, Failure, Level, Request, Timestamp, wire};
+use proto::{ClusterId, Detail, DiskId, ErrorCode, Failure, Level, Request, Timestamp, wire};
 use tracing::{debug, info, warn};
 use wire::DiskTrouble;
 
@@ -157,11 +157,11 @@ async fn register<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
     node.disks.take_new();
     let reports = node.disks.reports(node.env.clock()).await;
     // Disks that could not be opened, or belong to another cluster, are not registered.
-    let (disks, closed): (Vec<_>, Vec<_>) = reports.into_iter().partition(|disk| !disk.uuid.is_empty());
+    let (mut disks, closed): (Vec<_>, Vec<_>) = reports.into_iter().partition(|disk| !disk.uuid.is_empty());
     if disks.is_empty() && closed.iter().any(|disk| disk.trouble() == DiskTrouble::InUse) {
         ask_to_register(node).await?;
     }
-    let uuids = disks.iter().map(|disk| DiskUuid::from_wire(&disk.uuid)).collect::<Result<Vec<_>, _>>()?;
+    disks.extend(node.disks.opening_twins(&disks));
     let options = &node.options;
     let request = wire::RegisterNode {
         node: options.id.0,
@@ -169,7 +169,8 @@ async fn register<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
         site: options.site.to_string(),
         rack: options.rack.to_string(),
         address: node.membership.advertised.clone(),
-        disks,
+        disks: disks.clone(),
+        takes_refusals: true,
     };
     let registered = match node.membership.ask(request).await {
         Ok(registered) => registered,
@@ -190,7 +191,8 @@ async fn register<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
     }
     let ids: Vec<DiskId> = registered.disks.iter().copied().map(DiskId).collect();
     node.membership.set_grant_rules(registered.grants);
-    node.disks.assign(&uuids, &ids);
+    node.disks.assign(&disks, &ids);
+    node.disks.refuse(&registered.refusals, node.env.clock().now());
     node.membership.set_registered();
     info!(node = %options.id, incarnation = %node.membership.incarnation(), disks = ids.len(), "registered");
     node.membership.refresh_map().await
@@ -255,6 +257,7 @@ async fn beat_once<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
     let mut disks = node.disks.reports(node.env.clock()).await;
     // An open disk without an id has to be registered first.
     disks.retain(|disk| disk.disk != 0 || disk.uuid.is_empty());
+    node.disks.note_capacities(&disks);
     disks.iter_mut().filter(|disk| disk.disk != 0).for_each(|disk| {
         node.note_damaged(DiskId(disk.disk));
         complete_report(node, disk);
@@ -274,10 +277,13 @@ async fn beat_once<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
     };
     let reply = node.membership.ask(heartbeat).await?;
     node.membership.local.require(Level::from_wire(reply.level));
-    node.membership.set_grant_rules(reply.grants);
+    node.membership.set_grant_rules(reply.grants.clone());
     node.membership.heard.notify_one();
     node.repair.repair_pace.set(reply.repair_bytes_per_s);
-    node.repair.move_pace.set(reply.move_bytes_per_s);
+    node.repair.move_paces.set(&reply);
+    if reply.must_register {
+        node.disks.ask_for_registration();
+    }
     node.scrub.orders.set(reply.scrubs);
     node.disks.close_retired(&reply.retired_disks);
     if reply.map_version != known {

@@ -50,6 +50,8 @@ pub(crate) struct SlotPlace {
     pub(crate) since: Epoch,
     /// The move is paused: nothing more is copied for now.
     pub(crate) is_paused: bool,
+    /// The task that moves the slot; 0 for none.
+    pub(crate) task: u32,
 }
 
 impl SlotPlace {
@@ -191,7 +193,15 @@ fn parse_place(wire: wire::Place) -> SlotPlace {
     });
     let kept = kept.collect();
     let at = DiskAt { disk: DiskId(wire.disk), node: NodeId(wire.node), address: wire.address, health };
-    SlotPlace { at, rebuilding, source, kept, since: Epoch(wire.since_epoch), is_paused: wire.is_paused }
+    SlotPlace {
+        at,
+        rebuilding,
+        source,
+        kept,
+        since: Epoch(wire.since_epoch),
+        is_paused: wire.is_paused,
+        task: wire.task,
+    }
 }
 
 const DOWN: u8 = 2;

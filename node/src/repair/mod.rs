@@ -2,12 +2,13 @@
 //!
 //! [`work`] asks the metadata service for work and does it with [`slot`] and [`rebuild`], which gets its shards from
 //! [`obtain`] and [`fetch`]. [`scheduler`] decides which work comes first.
-//! [`reconcile`] compares disks with the committed extents. [`damage`] keeps lost shards until [`report`] has reported them.
+//! [`limit`] keeps the rates. [`reconcile`] compares disks with the committed extents. [`damage`] keeps lost shards until [`report`] has reported them.
 //! [`quarantine`] keeps the shards whose repair fails again and again. [`resume`] keeps the progress of rebuilds that broke off.
 //! [`vacate`] drops the shards of slots that have moved away. [`offer`] takes the shards that only a vault still has.
 
 pub(crate) mod damage;
 pub(crate) mod fetch;
+mod limit;
 mod obtain;
 pub(crate) mod offer;
 pub(crate) mod quarantine;
@@ -21,6 +22,7 @@ mod vacate;
 pub(crate) mod work;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use env::Lock;
 use proto::{DiskId, GroupId};
@@ -28,7 +30,7 @@ use tokio::sync::Notify;
 
 use crate::coalesce::Coalesced;
 use crate::options::Options;
-use crate::pace::{Meter, Pacer};
+use crate::pace::{Meter, MovePacers, Pacer};
 use crate::traffic::budget::FairBudget;
 use damage::LostQueue;
 use fetch::Latencies;
@@ -46,9 +48,9 @@ pub(crate) struct Repair {
     /// Sends one report of lost shards at a time.
     pub(crate) reports: Coalesced,
     /// Limits the rate at which lost shards are reconstructed.
-    pub(crate) repair_pace: Pacer,
+    pub(crate) repair_pace: Arc<Pacer>,
     /// Limits the rate at which slots that move are copied.
-    pub(crate) move_pace: Pacer,
+    pub(crate) move_paces: MovePacers,
     /// Measures the rate at which shards are reconstructed or copied.
     pub(crate) made: Meter,
     latencies: Latencies,
@@ -68,8 +70,8 @@ impl Repair {
             memory: FairBudget::new(options.repair_bytes_in_flight.0),
             lost: LostQueue::new(options.queue_max),
             reports: Coalesced::default(),
-            repair_pace: Pacer::default(),
-            move_pace: Pacer::default(),
+            repair_pace: Arc::default(),
+            move_paces: MovePacers::default(),
             made: Meter::default(),
             latencies: Latencies::default(),
             quarantine: Quarantine::default(),

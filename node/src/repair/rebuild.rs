@@ -5,8 +5,7 @@
 //! repaired does not stop the others. It is recorded in the [`Quarantine`](super::quarantine::Quarantine), and its extent has to be
 //! tried again.
 //!
-//! The queues of the disks set the pace. The metadata service may limit the rate, too, except for stripes that tolerate no further
-//! failure.
+//! The queues of the disks set the pace. The metadata service may [limit](super::limit) the rate, too.
 //!
 //! The caller holds the group's lock, and has asked for the extent under that lock.
 
@@ -17,11 +16,11 @@ use futures_util::{StreamExt, stream};
 use proto::{DiskId, ErrorCode, ExtentId, Failure, ShardName, SlotIndex, wire};
 
 use super::fetch::Fetched;
+use super::limit::{self, Urgency};
 use super::obtain::{Search, is_as_written};
 use crate::disks::StoreOf;
 use crate::membership::map::Placement;
 use crate::node::Node;
-use crate::pace::Pacer;
 use crate::repair::damage::Loss;
 use crate::run::{ExpectedShard, bytes_of, names_of, runs, shards_of};
 use crate::traffic::budget::Budget;
@@ -158,20 +157,6 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
         Ok(failures)
     }
 
-    /// The priority of a run, and the limit of its rate. Stripes that tolerate no further failure have no limit.
-    fn urgency(&self, missing: SlotMask) -> (Priority, Option<&Pacer>) {
-        // The newest placement counts, since an extent may take so long that other disks fail meanwhile.
-        let newest = self.node.membership.placement(self.placement.group);
-        if newest.as_ref().unwrap_or(self.placement).spare(missing) == 0 {
-            return (Priority::Repair, None);
-        }
-        // The old disk of a move does not have the shards that the slot is known to miss either.
-        if self.placement.source(self.slot).is_some() && !missing.contains(self.slot) {
-            return (Priority::Move, Some(&self.node.repair.move_pace));
-        }
-        (Priority::Repair, Some(&self.node.repair.repair_pace))
-    }
-
     async fn check(&self, run: &[ExpectedShard], priority: Priority) -> Result<Vec<Found>, Failure> {
         let _memory = self.node.repair.memory.spend(self.disk(), bytes_of(run)).await?;
         let presences = self.store.check_run(&names_of(run), priority).await;
@@ -188,7 +173,8 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
     /// Repairs those shards of the run that are not whole.
     async fn repair_run(&self, run: &[ExpectedShard], missing: SlotMask) -> Result<(), Failure> {
         let Self { node, placement, slot, ref codec, .. } = *self;
-        let (priority, pacer) = self.urgency(missing);
+        // The newest placement counts, since an extent may take so long that other disks fail meanwhile.
+        let priority = Urgency::of(&limit::newest(node, placement, slot), slot, missing).priority();
         let found = self.check(run, priority).await?;
         // A rebuilding slot takes writes, so a client may have written other bytes under the name of a committed shard.
         let is_rebuilding = placement.place(slot).is_some_and(|place| place.rebuilding);
@@ -199,9 +185,8 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
         };
         let run = &run[first..=last];
         let found = &found[first..=last];
-        if let Some(pacer) = pacer {
-            pacer.wait(node.env.clock(), bytes_of(run) as u64).await;
-        }
+        let placement = &limit::admit(node, placement, (slot, missing), bytes_of(run) as u64).await;
+        let priority = Urgency::of(placement, slot, missing).priority();
         let search = Search { node, placement, codec, slot, disk: self.disk(), run, missing, priority };
         let obtained = match search.obtain().await {
             Ok(obtained) => obtained,

@@ -19,6 +19,7 @@ use tracing::info;
 use crate::disks::StoreOf;
 use crate::membership::map::Placement;
 use crate::node::Node;
+use crate::repair::limit;
 use crate::repair::rebuild::{ExtentToRepair, ShardRepairer, is_of_disk};
 use crate::repair::resume::Progress;
 
@@ -80,6 +81,8 @@ impl<'a, E: DaemonEnv> SlotRebuild<'a, E> {
     /// Repairs the next extents. Returns false when the slot has moved to another disk.
     async fn page(&mut self, progress: &mut Progress) -> Result<bool, Failure> {
         let (node, group) = (self.node, self.placement.group);
+        limit::pay_debt(node, &self.placement, self.slot).await;
+        self.check_pause()?;
         let _alone = node.groups.lock(group).await;
         let page = node.group_extents(group, progress.after, EXTENTS_PER_PAGE, Timestamp::ZERO).await?;
         let parse = |found| ExtentToRepair::parse(found, &self.placement);
@@ -95,11 +98,17 @@ impl<'a, E: DaemonEnv> SlotRebuild<'a, E> {
         if let Some(newer) = node.membership.placement(group) {
             self.placement = self.placement.clone().renewed(newer);
         }
-        if self.placement.place(self.slot).is_some_and(|place| place.is_paused) {
-            let text = format!("slot {} of group {group} goes on when its task does", self.slot);
+        self.check_pause()?;
+        Ok(self.placement.has(self.slot, self.disk))
+    }
+
+    fn check_pause(&self) -> Result<(), Failure> {
+        let newest = limit::newest(self.node, &self.placement, self.slot);
+        if newest.place(self.slot).is_some_and(|place| place.is_paused) {
+            let text = format!("slot {} of group {} goes on when its task does", self.slot, newest.group);
             return Err(Failure::new(ErrorCode::Unavailable, text));
         }
-        Ok(self.placement.has(self.slot, self.disk))
+        Ok(())
     }
 
     /// Repairs these extents, several at once. `progress` follows in their order.

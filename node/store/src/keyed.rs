@@ -28,6 +28,12 @@ impl<K: Ord + Clone> KeyedLocks<K> {
         guard
     }
 
+    /// The number of tasks that hold a key, or wait for it.
+    pub fn users(&self, key: &K) -> usize {
+        // The map has one reference, too.
+        self.locks.lock().get(key).map_or(0, |lock| Arc::strong_count(lock) - 1)
+    }
+
     /// Waits until each of the wanted keys that is held now has been released.
     pub async fn wait(&self, wanted: impl Fn(&K) -> bool) {
         let held: Vec<K> = self.locks.lock().keys().filter(|key| wanted(key)).cloned().collect();
@@ -68,6 +74,7 @@ mod tests {
         let first = locks.lock(1).now_or_never();
         assert!(first.is_some() && locks.lock(2).now_or_never().is_some());
         assert!(locks.lock(1).now_or_never().is_none());
+        assert_eq!([1, 2].map(|key| locks.users(&key)), [1, 0]);
         assert!(locks.wait(|key| *key == 1).now_or_never().is_none());
         assert!(locks.wait(|key| *key != 1).now_or_never().is_some());
         drop(first);

@@ -238,4 +238,10 @@ changes! {
         needs_two: order.may_weaken || order.keep_ms < RECODE_KEEP_MS && safeguards.needs_two_persons,
         command: None, is_shown: order.from.is_empty() || order.tenant.is_empty() && order.bucket.is_empty(), text: order,
     }
+    KeepOld(keep) {
+        tenant: None, level: Level::CORRECTIONS, is_proof: false,
+        needs_two: keep.keep_ms < RECODE_KEEP_MS && safeguards.needs_two_persons,
+        command: None, is_shown: true,
+        text: format_args!("keep the old shards of task {} for {} from now on", keep.task, Period(keep.keep_ms)),
+    }
 }

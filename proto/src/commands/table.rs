@@ -360,6 +360,11 @@ commands! {
             handler: GlobalLayer::set_node_limits -> Done, id: Some(&set.command_id), level: Level::NODE_LIMITS,
             audit: Some(record("set-node-limits", node_limits(set))), approval: Approval::None,
         }
+        ClearDisk(clear) {
+            call: "clear-disk" -> ClearDiskReply, nobody, [Operator],
+            handler: MapLayer::clear_disk -> Done, id: Some(&clear.command_id), level: Level::CORRECTIONS,
+            audit: Some(record("clear-disk", format!("disk {}", clear.disk))), approval: Approval::None,
+        }
         Undrain(undrain) {
             call: "undrain" -> UndrainReply, nobody, [Operator],
             handler: MapLayer::undrain -> Done, id: Some(&undrain.command_id), level: Level::FIRST,

@@ -360,7 +360,7 @@ pub const TABLE: &[Checker] = &[
     ),
     checker(
         tasks::NAME,
-        "the progress of a task never falls and counts each slot once; every task ends, and a completed task has done all its work",
+        "the progress of a task never falls and counts each slot once; every task ends, a completed task has done all its work, and no limit or pause of a task delays a repair",
         "operators switch off machines that are reported as empty",
         "checkers/tasks.rs",
     ),

@@ -38,7 +38,13 @@ fn fills(draws: &Stream, disks: &[&Disk]) -> Fills {
         (disk.id, DiskSpace::new(disk.capacity_bytes / 100 * draws.between(0, most), disk.capacity_bytes))
     };
     let closed = disks.iter().filter(|_| draws.chance(100_000)).map(|disk| disk.id).collect();
-    Fills { disks: disks.iter().map(used).collect(), closed, backfill_full_percent: 90, full_percent: 95 }
+    Fills {
+        disks: disks.iter().map(used).collect(),
+        closed,
+        backfill_full_percent: 90,
+        full_percent: 95,
+        ..Fills::default()
+    }
 }
 
 fn judge(latest: &Metadata, asked: &wire::BeginTask, fills: &Fills) -> Result<(), String> {

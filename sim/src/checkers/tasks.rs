@@ -76,7 +76,10 @@ impl Tasks {
         if (task.created_ms, task.node) != (before.created_ms, before.node) {
             return Err(format!("another task had its id: {before:?}"));
         }
-        if before.ended_ms > 0 && *task != before {
+        // The limit of a cancelled task still governs its last moves.
+        if before.ended_ms > 0
+            && *task != (Task { limit_bytes_per_s: task.limit_bytes_per_s, ..before.clone() })
+        {
             return Err(format!("it had ended as {before:?}"));
         }
         let leaves = !matches!(

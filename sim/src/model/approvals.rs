@@ -100,6 +100,7 @@ impl State {
             Change::RetireSealingKeys(_) if self.retirement_meets_a_lock() => return true,
             Change::Recode(order) if order.may_weaken => return true,
             Change::Recode(order) => order.keep_ms < 7 * DAY_MS,
+            Change::KeepOld(keep) => keep.keep_ms < 7 * DAY_MS,
             Change::NeedsTwoPersons(is_on) => !is_on,
             Change::Follow(follow) => !follow.if_empty,
             Change::GraceMs(ms) => *ms < safeguards.grace_ms,
@@ -215,7 +216,7 @@ impl Step<'_> {
             Change::AddAccessKey(key) => self.add_key(key),
             Change::Restore(restore) => self.begin_restore(restore),
             // A recoding is about groups, and changes nothing that tenants see.
-            Change::Recode(_) => {
+            Change::Recode(_) | Change::KeepOld(_) => {
                 self.notes.is_free = true;
                 self.decide()
             }

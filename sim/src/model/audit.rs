@@ -68,6 +68,7 @@ impl Step<'_> {
             Action::StartMaintenance(_) => "start-maintenance",
             Action::EndMaintenance(_) => "end-maintenance",
             Action::SetNodeLimits(_) => "set-node-limits",
+            Action::ClearDisk(_) => "clear-disk",
             Action::Undrain(_) => "undrain",
             Action::SetProfile(_) => "set-profile",
             Action::DeleteProfile(_) => "delete-profile",

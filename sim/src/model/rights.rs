@@ -143,7 +143,7 @@ pub(crate) fn id_of(action: &Action) -> Option<&bytes::Bytes> {
     of!(CommitObject CopyObject DeleteObject DeleteObjects SetObjectTags SetLock CreateUpload CompleteUpload AbortUpload
         SetObjectAccess CreateBucket SetBucket SetBucketLock DeleteBucket CreateTenant SetTenant DeleteTenant AddAccessKey SetAccessKey
         DeleteAccessKey Undelete Freeze Thaw SetLossRules BeginRestore CreateProfile BeginTask SetTask Undrain ForgetNode
-        SetProfile DeleteProfile SetBucketProfile StartMaintenance EndMaintenance SetNodeLimits
+        SetProfile DeleteProfile SetBucketProfile StartMaintenance EndMaintenance SetNodeLimits ClearDisk
         CopyRows StagePiece MarkCopy NotePull ImportVersions ReturnVersions SetSealingKey Rewrap RequireEncryption PortalAct ManagePortal)
 }
 
@@ -226,6 +226,7 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         A::PortalAct(_) | A::ManagePortal(_) => 3,
         A::SetProfile(_) | A::DeleteProfile(_) | A::SetBucketProfile(_) => 4,
         A::StartMaintenance(_) | A::EndMaintenance(_) | A::ExpireMaintenance(_) => 4,
+        A::ClearDisk(_) => 5,
         A::SetNodeLimits(_) | A::NoteDisk(_) => 4,
         A::SwapExtents(_) | A::ReleaseExtents(_) | A::NoteKeptBackups(_) => 4,
         A::CommitObject(put) if put.s3.is_none() && put.part.is_none() => 1,
@@ -254,7 +255,7 @@ pub(super) fn level_of_change(change: &Change) -> u32 {
     match change {
         Change::Restore(restore) => level_of_restore(restore),
         Change::AcceptChanges(accept) if !accept.pruned_after_ms.is_empty() => 5,
-        Change::TakeOverByTenant(_) => 5,
+        Change::TakeOverByTenant(_) | Change::KeepOld(_) => 5,
         Change::OnFullDisks(_) | Change::PurgeDeleted(_) => 3,
         Change::RevokeHolder(_) | Change::SetTimeBackMs(_) => 3,
         Change::Follow(_) | Change::TakeOver(_) | Change::AcceptChanges(_) | Change::ForgetVault(_) => 3,

@@ -69,6 +69,11 @@ pub(super) async fn during_faults(cluster: &Cluster) {
                 profiles.reverse();
                 return cancel(&admin, &active).await;
             }
+            if let Some(task) = active.first().filter(|_| draws.chance(200_000)) {
+                let keep = message!(KeepOld { task: task.id, keep_ms: draws.below(4_000) });
+                // This fails below level 5, and waits for ever under the two-person rule.
+                admin.request_change(Change::KeepOld(keep)).await.ok();
+            }
             if active.is_empty() || draws.chance(300_000) {
                 let request =
                     admin.request_change(Change::Recode(draw_order(cluster, &draws, profiles)?)).await?;

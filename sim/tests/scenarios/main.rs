@@ -4,8 +4,10 @@
 
 mod calls;
 mod catch_up;
+mod copied_disks;
 mod disasters;
 mod fairness;
+mod governance;
 mod import;
 mod keys;
 mod long_puts;
@@ -13,6 +15,7 @@ mod offers;
 mod outlook;
 mod overdue;
 mod planning;
+mod plans;
 mod portal;
 mod proofs;
 mod public;

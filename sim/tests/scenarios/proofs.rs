@@ -18,7 +18,7 @@ use crate::calls::Calls;
 use crate::small::*;
 use crate::{kill_rack, leader_and_followers, scenario, wait_for};
 
-fn auditor(cluster: &Cluster) -> SimEnv {
+pub(crate) fn auditor(cluster: &Cluster) -> SimEnv {
     cluster.world.add_host("auditor", "operator/auditor".parse().unwrap()).boot()
 }
 
@@ -39,7 +39,13 @@ fn faults(report: &Report) -> Vec<(&str, Fault, Option<usize>, bool)> {
 }
 
 /// Commits a stripe of zeros as complete, although the shard of one slot is absent or filled with another byte.
-async fn put_faulty(cluster: &Cluster, env: &SimEnv, key: &'static str, faulty_slot: u32, fill: Option<u8>) {
+pub(crate) async fn put_faulty(
+    cluster: &Cluster,
+    env: &SimEnv,
+    key: &'static str,
+    faulty_slot: u32,
+    fill: Option<u8>,
+) {
     let caller = Caller::new(env.clone(), cluster.operator().await.unwrap().local().clone());
     let leader = Leader::new(caller, cluster.meta_addresses());
     let (tenant, bucket, size) = (TENANT.to_owned(), BUCKET.to_owned(), 4 * SHARD_BYTES as u64);

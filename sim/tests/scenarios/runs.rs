@@ -122,5 +122,11 @@ fn relapses_of_a_slow_disk_are_remembered() {
             has(status, "DISK_OFTEN_SLOW") && !has(status, "DISK_SLOW")
         })
         .await;
+
+        let admin = cluster.admin().await.unwrap();
+        let left = problems(&admin.status().await.unwrap());
+        assert!(left.iter().any(|problem| problem.next.ends_with("clusterctl disk clear 1")), "{left:?}");
+        admin.clear_disk(DiskId(1)).await.unwrap();
+        assert!(!has(&admin.status().await.unwrap(), "DISK_OFTEN_SLOW"));
     });
 }

@@ -1,13 +1,16 @@
 //! Scrubs read everything, at the right pace.
 
+use monitor::health::problems;
 use proto::DiskId;
 use proto::wire::{self, TaskKind, TaskState};
 use sim::world::cluster::Cluster;
+use sim::world::plan::Plan;
 use simhost::disk::DiskFaults;
 
 use crate::calls::Calls;
-use crate::scenario;
+use crate::proofs::{auditor, put_faulty};
 use crate::small::*;
+use crate::{scenario, wait_for};
 
 async fn begin(cluster: &Cluster) {
     let scrub = wire::BeginTask { kind: TaskKind::Scrub.into(), ..Default::default() };
@@ -16,6 +19,32 @@ async fn begin(cluster: &Cluster) {
 
 fn is_running(cluster: &Cluster) -> bool {
     metadata(cluster).machine.task_rows().active().any(|task| task.state() == TaskState::Running)
+}
+
+/// An operator follows the advice for a stripe whose writer has sent wrong parity and no digests.
+#[test]
+fn a_contradiction_ends_with_its_object() {
+    scenario(Plan::bench(5), async |cluster, world| {
+        // The simulator's own tap would object to the faulty put.
+        Calls::watch(world);
+        world.sleep(30 * SECOND).await;
+        put_faulty(cluster, &auditor(cluster), "wrong", 5, Some(1)).await;
+        let admin = cluster.admin().await.unwrap();
+        let deep = || wire::BeginTask { kind: TaskKind::Scrub.into(), deep: true, ..Default::default() };
+        let find = |status: &wire::GetStatusReply| {
+            problems(status).into_iter().find(|it| it.code == "CONTRADICTION")
+        };
+        admin.begin_task(deep()).await.unwrap();
+        until(cluster, || !is_running(cluster)).await;
+        let advice = find(&admin.status().await.unwrap()).unwrap().next;
+        assert!(advice.contains("put wrong ones again") && advice.contains("scrub start --deep"), "{advice}");
+
+        put(cluster, "wrong", 1).await;
+        admin.request_change(wire::change_request::Change::GraceMs(0)).await.unwrap();
+        until(cluster, || metadata(cluster).committed().len() == 1).await;
+        admin.begin_task(deep()).await.unwrap();
+        wait_for(cluster, "the contradiction has ended", |status| find(status).is_none()).await;
+    });
 }
 
 /// A shard that the disk is too busy to read does not count as verified.

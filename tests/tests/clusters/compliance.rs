@@ -113,6 +113,7 @@ impl Attack {
                 ]
             }
             Call::SetNodeLimits(_) => vec![call!(SetNodeLimits, command_id: self.command_id())],
+            Call::ClearDisk(_) => vec![call!(ClearDisk, disk: place.disk, command_id: self.command_id())],
             Call::EndMaintenance(_) => vec![call!(EndMaintenance, of: node, command_id: self.command_id())],
             Call::SetBucketProfile(_) => vec![command!(SetBucketProfile, profile: "rs-4-2")],
             Call::ForgetNode(_) => vec![call!(ForgetNode, node: place.node, command_id: self.command_id())],

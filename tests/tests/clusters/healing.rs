@@ -246,6 +246,6 @@ async fn a_scrub_finds_what_has_rotted() {
     wait_until("every disk is known", || read(&cluster).iter().all(is_known)).await;
     assert!(read(&cluster).iter().all(|disk| since(disk) <= latest), "what was read was forgotten");
     let health = cluster.run("health").ok();
-    assert!(health.out.contains("healthy: no shard is missing"), "{}", health.out);
+    assert!(health.out.contains("healthy: every node and disk answers"), "{}", health.out);
     ledger.check(&cluster.bucket().await, "after the scrub").await;
 }

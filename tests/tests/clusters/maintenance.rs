@@ -47,7 +47,7 @@ async fn an_announced_absence_moves_no_slot() {
     let before = slots(&cluster);
     let second = cluster.run("maintenance start rack rack-2 --for 1h");
     assert!(second.code == Some(5) && second.out.contains("in maintenance: node 1"), "{second:?}");
-    assert!(cluster.run("status").out.contains("node 1 is in maintenance until"));
+    assert!(cluster.run("health").out.contains("node 1 is in maintenance until"));
 
     cluster.kill("node-1");
     eventually("the disks are overdue", async || status(&cluster)["disks_expected"].get(1).map(drop)).await;

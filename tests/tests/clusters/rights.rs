@@ -218,6 +218,7 @@ async fn grants(cluster: &TestCluster) {
 /// Registers another node, which is told the key.
 async fn grant_key(cluster: &TestCluster) -> GrantKey {
     let register = wire::RegisterNode {
+        takes_refusals: false,
         node: 9,
         incarnation: 1,
         site: "site".into(),

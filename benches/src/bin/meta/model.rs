@@ -45,6 +45,7 @@ impl Founded {
                 ..Default::default()
             };
             state.apply(Action::RegisterNode(wire::RegisterNode {
+                takes_refusals: false,
                 node,
                 incarnation: 1,
                 site: "main".into(),

@@ -111,8 +111,11 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
         }
         Some(Command::Start { names }) => {
             let daemons = select(&dir, names)?;
-            launcher::start(&daemons, &std::env::current_exe()?)?;
-            Ok(listed("started", &daemons))
+            let (running, stopped): (Vec<_>, Vec<_>) = daemons.into_iter().partition(Daemon::is_alive);
+            launcher::start(&stopped, &std::env::current_exe()?)?;
+            let lines = [("started", stopped), ("already running", running)];
+            let lines = lines.iter().filter(|(_, daemons)| !daemons.is_empty());
+            Ok(Vec::from_iter(lines.map(|(state, daemons)| listed(state, daemons))).join("\n"))
         }
         Some(Command::Ps) => {
             let line = |daemon: &Daemon| match daemon.pid() {

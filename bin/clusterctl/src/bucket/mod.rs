@@ -10,9 +10,11 @@ use proto::{BucketName, ProfileName, wire};
 use serde::Serialize;
 
 use crate::shared::approval::remove_empty;
+use crate::shared::effects;
 use crate::shared::exposure::{self, PublicJson};
 use crate::shared::output::{size, table, time};
 use crate::shared::quota::{Limits, tell_quota};
+use crate::shared::screen::fit;
 use crate::shared::session::Session;
 use crate::task::{self, Deletion};
 
@@ -33,6 +35,9 @@ pub(crate) enum Command {
         /// The profile that encodes its objects from now on.
         #[arg(long)]
         profile: ProfileName,
+        /// Only compare the room and the tolerated failures of the two profiles.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Set the quota.
     Quota {
@@ -61,7 +66,9 @@ pub(crate) enum Command {
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
     match command {
         Command::Create { name, profile } => create_bucket(session, &name, &profile).await,
-        Command::Set { name, profile } => set_bucket_profile(session, &name, &profile).await,
+        Command::Set { name, profile, dry_run } => {
+            set_bucket_profile(session, &name, &profile, dry_run).await
+        }
         Command::Quota { name, limits } => limit_bucket(session, &name, limits).await,
         Command::Rm { name, deletion } => remove_bucket(session, &name, &deletion).await,
         Command::Expiry(arguments) => expiry::run(session, &arguments).await,
@@ -88,15 +95,41 @@ async fn create_bucket(session: &Session, name: &BucketName, profile: &ProfileNa
 ///
 /// # Errors
 ///
-/// When the bucket or the profile does not exist.
+/// When the bucket or the profile does not exist, or the profile has no room for puts.
 async fn set_bucket_profile(
     session: &Session,
     name: &BucketName,
     profile: &ProfileName,
+    is_dry_run: bool,
 ) -> anyhow::Result<()> {
     let tenant = session.tenant().await?;
-    session.admin().await?.set_bucket_profile(tenant.name(), name, profile).await?;
-    session.format.print(&ProfileSetJson { name: name.as_str().to_owned(), profile: profile.as_str().to_owned() }, || {
+    let admin = session.admin().await?;
+    let set = wire::SetBucketProfile {
+        tenant: tenant.name().to_string(),
+        bucket: name.to_string(),
+        profile: profile.to_string(),
+        ..Default::default()
+    };
+    let change = wire::PlanProfile { set_bucket_profile: Some(set), ..Default::default() };
+    let effects = effects::of_profile_change(&admin, change).await?.and_then(|plan| plan.effects);
+    let plan = fit(&Vec::from_iter(effects::lines(effects.as_ref(), 10)).join("\n"));
+    let json = ProfileSetJson {
+        name: name.as_str().to_owned(),
+        profile: profile.as_str().to_owned(),
+        effects: effects::to_json(effects.as_ref()),
+    };
+    if is_dry_run {
+        anyhow::ensure!(
+            effects.is_some(),
+            "the leader makes no plan for this change: upgrade it, or check the names"
+        );
+        session.format.print(&json, || plan);
+        return effects::check(effects.as_ref());
+    }
+    plan.lines().for_each(|line| session.say(line));
+    effects::check(effects.as_ref())?;
+    admin.set_bucket_profile(tenant.name(), name, profile).await?;
+    session.format.print(&json, || {
         format!("new objects of bucket {name} get profile {profile}; stored objects keep theirs until `clusterctl recode`")
     });
     Ok(())
@@ -107,6 +140,7 @@ async fn set_bucket_profile(
 struct ProfileSetJson {
     name: String,
     profile: String,
+    effects: Option<effects::EffectsJson>,
 }
 
 /// Prints the tenant's buckets.

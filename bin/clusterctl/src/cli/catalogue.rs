@@ -4,7 +4,7 @@ use Scope::{Filters, FlagFilters, InCluster, Needs, Operand, Owner, Refused, Unu
 
 /// The first words of the commands, by the task of the operator.
 pub(super) const GROUPS: [(&str, &[&str]); 10] = [
-    ("Watch the cluster", &["status", "health", "usage", "task", "energy"]),
+    ("Watch the cluster", &["status", "health", "tree", "usage", "task", "energy"]),
     ("Serve tenants", &["tenant", "bucket", "object", "upload", "s3", "portal", "import"]),
     ("Work on hardware", &["disk", "node", "can-stop", "maintenance", "rebalance"]),
     ("Plan codes and capacity", &["plan", "whatif", "profile", "recode", "group", "bench"]),
@@ -65,8 +65,9 @@ pub(super) fn entry(path: &str) -> Option<Entry> {
 
 /// The words of each command, its scope, and the arguments of its examples.
 pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
-    ("status", Unused, &["", "--wait 600"]),
+    ("status", Unused, &["", "--watch", "--wait 600"]),
     ("health", Unused, &[""]),
+    ("tree", Refused, &["--down-to node", "--problems"]),
     ("can-stop meta", Unused, &["2"]),
     ("can-stop node", Unused, &["7"]),
     ("can-stop rack", Unused, &["r2"]),
@@ -88,6 +89,7 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
     ("disk ls", Unused, &[""]),
     ("disk show", Refused, &["17"]),
     ("disk locate", Refused, &["17", "17 --off"]),
+    ("disk clear", Refused, &["17"]),
     ("disk drain", Unused, &["17 --limit 200MB/s"]),
     ("disk undrain", Unused, &["17"]),
     ("disk replace", Unused, &["17"]),
@@ -110,6 +112,7 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
     ("task resume", Owner, &["12"]),
     ("task cancel", Owner, &["12"]),
     ("task limit", Owner, &["12 200MB/s"]),
+    ("task keep-old", Refused, &["12 70d"]),
     ("group ls", Unused, &["--problems"]),
     ("meta bootstrap", Unused, &["1=m1:7101 2=m2:7101 3=m3:7101"]),
     ("meta ls", Unused, &[""]),

@@ -8,8 +8,8 @@ use proto::TenantName;
 use crate::task::moved::MoveOptions;
 use crate::{
     approve, audit, bench, bucket, can_stop, cert, disk, group, import, lock, maintenance, meta, node,
-    object, offline, plan, portal, profile, protect, prove, rebalance, recode, recover, s3, scrub, task,
-    tenant, upgrade, upload, usage, vault, whatif,
+    object, offline, plan, portal, profile, protect, prove, rebalance, recode, recover, s3, scrub, status,
+    task, tenant, tree, upgrade, upload, usage, vault, whatif,
 };
 
 const SHARED: &str = "Options of all commands";
@@ -37,13 +37,15 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Show the state of the cluster, its problems and what to do. Exit status 4 if there is a problem.
-    Status {
-        /// Wait until the storage has no problem, at most this many seconds. Problems of tenants do not count.
-        #[arg(long, value_name = "SECONDS")]
-        wait: Option<u64>,
+    Status(status::Arguments),
+    /// List the problems and notices, each with its code and the whole advice. Exit status 4 if there is a problem.
+    Health {
+        /// List each problem on its own, instead of grouping equal ones.
+        #[arg(long)]
+        all: bool,
     },
-    /// List the problems, each with its code and the next command. Exit status 4 if there is a problem.
-    Health,
+    /// Show the sites, racks, nodes and disks as a tree, with their fill and state.
+    Tree(tree::Arguments),
     /// Check whether these daemons can stop now while all objects stay readable and writable. Exit status 5 if not.
     #[command(subcommand)]
     CanStop(can_stop::Command),

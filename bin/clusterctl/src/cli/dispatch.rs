@@ -1,7 +1,6 @@
 //! Leads each command to its module.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use super::commands::Command;
 use super::help;
@@ -9,13 +8,14 @@ use crate::shared::session::Session;
 use crate::{
     approve, audit, bench, bucket, can_stop, cert, completions, disk, energy, group, health, import, lock,
     maintenance, meta, node, object, offline, plan, portal, profile, protect, prove, rebalance, recode,
-    recover, s3, scrub, status, task, tenant, upgrade, upload, usage, vault, whatif,
+    recover, s3, scrub, status, task, tenant, tree, upgrade, upload, usage, vault, whatif,
 };
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Status { wait } => return status::run(session, wait.map(Duration::from_secs)).await,
-        Command::Health => return health::run(session).await,
+        Command::Status(arguments) => return status::run(session, &arguments).await,
+        Command::Health { all } => return health::run(session, all).await,
+        Command::Tree(arguments) => tree::run(session, &arguments).await?,
         Command::CanStop(command) => return can_stop::run(session, command).await,
         Command::Maintenance(command) => return maintenance::run(session, command).await,
         Command::Node(command) => node::run(session, command).await?,

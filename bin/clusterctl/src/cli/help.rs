@@ -7,7 +7,7 @@ use super::commands::Arguments;
 
 const FIRST_STEPS: &str = "\
 First steps:
-  Something is wrong:       clusterctl health
+  Something is wrong:       clusterctl status
   The cluster is slow:      clusterctl tenant busy
   A disk has failed:        clusterctl disk replace 17
   A tenant is attacked:     clusterctl tenant freeze dijon

@@ -7,7 +7,13 @@ use super::words::{Words, descendants};
 use crate::shared::verbs::{SYNONYMS, is_close};
 
 /// Commands that operators guess, each with the command that does the job.
-const GUESSES: [(&str, &str); 12] = [
+const GUESSES: [(&str, &str); 18] = [
+    ("decommission", "node drain"),
+    ("node decommission", "node drain"),
+    ("disk decommission", "disk drain"),
+    ("recode status", "task ls"),
+    ("recode cancel", "task cancel"),
+    ("recode pause", "task pause"),
     ("rebalance start", "rebalance"),
     ("object restore", "object undelete"),
     ("bucket restore", "tenant restore"),
@@ -21,6 +27,17 @@ const GUESSES: [(&str, &str); 12] = [
     ("approve ls", "approve"),
     ("approve list", "approve"),
 ];
+/// Jobs that operators look for here, and that need no command of this program.
+const ELSEWHERE: [(&str, &str); 2] = [
+    (
+        "node add",
+        "a node joins when its daemon starts: see \"Add nodes or disks\" in the manual, then 'clusterctl rebalance'",
+    ),
+    (
+        "disk add",
+        "add the disk to the configuration of its node, and restart that; then 'clusterctl rebalance'",
+    ),
+];
 const HINTS_MAX: usize = 8;
 
 pub(super) fn add(grammar: &clap::Command, words: &Words<'_>, mut error: clap::Error) -> clap::Error {
@@ -28,8 +45,11 @@ pub(super) fn add(grammar: &clap::Command, words: &Words<'_>, mut error: clap::E
     let path = words.path.join(" ");
     let tip = |command: &str| format!("try 'clusterctl {command}'");
     let mut tips = Vec::new();
-    if let Some((_, meant)) = GUESSES.iter().find(|(guess, _)| *guess == format!("{path} {typed}")) {
+    let line = format!("{path} {typed}");
+    if let Some((_, meant)) = GUESSES.iter().find(|(guess, _)| *guess == line.trim_start()) {
         tips.push(tip(meant));
+    } else if let Some((_, way)) = ELSEWHERE.iter().find(|(guess, _)| *guess == line) {
+        tips.push((*way).to_owned());
     } else if !matches!(error.kind(), ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument) {
         return error;
     } else if words.command.has_subcommands() {

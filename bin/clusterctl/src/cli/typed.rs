@@ -33,8 +33,9 @@ const INVITATION: &str = "b+a+node/2,a:7001,000000000000000000000000000000000000
                           00000000000000000000000000000000";
 const TIME: &str = "2026-12-24T17:00:00Z";
 /// Placeholders in messages and pages, each with a valid value.
-const PLACEHOLDERS: [(&str, &str); 23] = [
+const PLACEHOLDERS: [(&str, &str); 24] = [
     ("AGE", "14d"),
+    ("PERIOD", "14d"),
     ("ROLE", "member"),
     ("OTHER", "other"),
     ("{safer_domain}", "rack"),

@@ -2,12 +2,12 @@
 
 use anyhow::{Context, bail};
 use monitor::text::{count, disk_place};
-use proto::{ErrorCode, NodeId, wire};
+use proto::{DiskId, ErrorCode, NodeId, wire};
 use serde::Serialize;
 use wire::DiskEventKind;
 
-use super::disk_json;
-use crate::shared::output::{duty, health, size, time};
+use super::{disk_json, health_of};
+use crate::shared::output::{duty, size, time};
 use crate::shared::session::Session;
 
 /// Prints all that the cluster knows of a disk.
@@ -25,6 +25,37 @@ pub(crate) async fn show(session: &Session, id: u32) -> anyhow::Result<()> {
             + &String::from_iter(lines)
     });
     Ok(())
+}
+
+/// Clears the warnings of a disk.
+///
+/// # Errors
+///
+/// When there is no such disk, or the cluster refuses.
+pub(crate) async fn clear(session: &Session, id: u32) -> anyhow::Result<()> {
+    let admin = session.admin().await?;
+    let status = admin.status().await?;
+    let (disk, of_disk) = find(&status, id)?;
+    admin.clear_disk(DiskId(id)).await?;
+    let smart = of_disk.report.as_ref().and_then(|report| report.smart).unwrap_or_default();
+    let still_warns = smart.is_failing || smart.has_warning || smart.is_hot;
+    session.format.print(&ClearedJson { disk: id, still_warns }, || {
+        let cleared = format!("the earlier warnings of {} are cleared", disk_place(disk));
+        if still_warns {
+            format!("{cleared}, but its device still warns: clusterctl disk show {id}")
+        } else {
+            cleared
+        }
+    });
+    Ok(())
+}
+
+/// The reply of `disk clear`.
+#[derive(Serialize)]
+struct ClearedJson {
+    disk: u32,
+    /// The last reading of SMART has a warning, so the problem stays.
+    still_warns: bool,
 }
 
 /// Switches the light of a disk's bay.
@@ -104,6 +135,8 @@ pub(crate) fn to_json(of_disk: &wire::DiskStatus) -> HardwareJson {
     let smart = of_disk.report.as_ref().and_then(|report| report.smart).map(|smart| SmartJson {
         read_ms: smart.read_ms,
         failing: smart.is_failing,
+        hot: smart.is_hot,
+        warning: smart.has_warning,
         defects: smart.defects,
         power_on_hours: smart.power_on_hours,
         celsius: smart.celsius,
@@ -113,6 +146,7 @@ pub(crate) fn to_json(of_disk: &wire::DiskStatus) -> HardwareJson {
             DiskEventKind::Slow => ("slow", None),
             DiskEventKind::DefectsGrew => ("defects-grew", Some(event.defects)),
             DiskEventKind::ExpectsFailure => ("expects-failure", None),
+            DiskEventKind::Cleared => ("cleared", None),
             DiskEventKind::Unspecified => ("unknown", None),
         };
         EventJson { time_ms: event.time_ms, kind, defects }
@@ -141,6 +175,8 @@ struct EventJson {
 struct SmartJson {
     read_ms: u64,
     failing: bool,
+    hot: bool,
+    warning: bool,
     defects: Option<u64>,
     power_on_hours: Option<u64>,
     celsius: Option<u32>,
@@ -209,7 +245,7 @@ fn facts(
             if disk.duty() == wire::Duty::Retired {
                 "-".to_owned()
             } else {
-                because(health(disk.health), &disk.reason)
+                because(health_of(status, disk), &disk.reason)
             },
         ),
         ("duty", because(duty(disk.duty), &disk.duty_reason)),
@@ -239,6 +275,7 @@ fn facts(
             DiskEventKind::Slow => "it became slow".to_owned(),
             DiskEventKind::DefectsGrew => format!("its defects grew to {}", event.defects),
             DiskEventKind::ExpectsFailure => "it reported that it is going to fail".to_owned(),
+            DiskEventKind::Cleared => "an operator cleared its warnings".to_owned(),
             DiskEventKind::Unspecified => "an event of a newer version".to_owned(),
         };
         ("history", format!("{}: {text}", time(event.time_ms)))
@@ -250,8 +287,14 @@ fn facts(
 }
 
 fn smart_text(smart: wire::Smart) -> String {
+    let verdict = match smart {
+        wire::Smart { is_failing: true, .. } => "FAILING",
+        wire::Smart { is_hot: true, .. } => "OUTSIDE ITS RANGE OF TEMPERATURE",
+        wire::Smart { has_warning: true, .. } => "WARNING",
+        _ => "no warning",
+    };
     let parts = [
-        Some(if smart.is_failing { "FAILING" } else { "passed" }.to_owned()),
+        Some(verdict.to_owned()),
         smart.defects.map(|defects| count(defects, "defect")),
         smart.power_on_hours.map(|hours| format!("powered on for {}", count(hours, "hour"))),
         smart.celsius.map(|celsius| format!("{celsius} °C")),

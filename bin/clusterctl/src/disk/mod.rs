@@ -9,7 +9,7 @@ use proto::{DiskId, ShardName, wire};
 use serde::Serialize;
 use wire::DiskTrouble;
 
-use crate::shared::output::{duty, health, size, table, time, view};
+use crate::shared::output::{duty, health, narrowed_table, size, time, view};
 use crate::shared::session::Session;
 use crate::task;
 use crate::task::moved::MoveOptions;
@@ -30,6 +30,11 @@ pub(crate) enum Command {
         /// Switch the light off.
         #[arg(long)]
         off: bool,
+    },
+    /// Clear the warnings of a disk whose cause was elsewhere, such as a cable. Its history stays.
+    Clear {
+        /// Id of the disk.
+        disk: u32,
     },
     /// Move all slots off the disk, and wait. The disk still serves reads and writes meanwhile.
     Drain {
@@ -70,6 +75,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
         Command::Ls => disks(session).await,
         Command::Show { disk } => device::show(session, disk).await,
         Command::Locate { disk, off } => device::locate(session, disk, !off).await,
+        Command::Clear { disk } => device::clear(session, disk).await,
         Command::Drain { disk, options } => task::drain_disk(session, DiskId(disk), &options).await,
         Command::Undrain { disk } => undrain_disk(session, DiskId(disk)).await,
         Command::Replace { disk, new, options } => {
@@ -117,14 +123,21 @@ async fn disks(session: &Session) -> anyhow::Result<()> {
             row
         };
         let header = "disk,node,name,health,duty,slots,shards,used,capacity,fill,damaged,read since,engine,device,model,serial,bay";
-        view(&status, &table(&Vec::from_iter(header.split(',')), &[0, 1, 5, 6, 7, 8, 9, 10], disks().map(row).collect()))
+        let header = Vec::from_iter(header.split(','));
+        let optional = [12, 14, 11, 13, 16, 15, 6, 10, 7];
+        let more = "for all columns, widen the terminal, or type: clusterctl disk show ID";
+        view(&status, &narrowed_table(&header, &[0, 1, 5, 6, 7, 8, 9, 10], &optional, &Vec::from_iter(disks().map(row)), more))
     });
     Ok(())
 }
 
 /// A disk is out when it has been down so long that its slots move to other disks.
-fn health_of(status: &wire::GetStatusReply, disk: &wire::Disk) -> &'static str {
-    if status.disks_out.contains(&disk.id) { "out" } else { health(disk.health) }
+pub(crate) fn health_of(status: &wire::GetStatusReply, disk: &wire::Disk) -> &'static str {
+    if status.disks_out.contains(&disk.id) {
+        "out"
+    } else {
+        health(monitor::summary::disk_health(status, disk).into())
+    }
 }
 
 /// A disk as JSON.

@@ -4,12 +4,14 @@ use std::borrow::Cow;
 use std::io::{self, Write};
 
 use client::GetError;
-use comfy_table::{CellAlignment, Table};
+use comfy_table::{CellAlignment, ContentArrangement, Table};
 pub(crate) use monitor::text::{count, duration, health, size};
 use proto::text::with_causes;
 use proto::{Timestamp, printable, wire};
 use serde::Serialize;
 use serde_json::Value;
+
+use super::screen;
 
 /// Ends a message about data that a command cannot reach.
 pub(crate) const SEE_RECOVERY: &str = "see \"Data is gone\" in the manual";
@@ -74,9 +76,49 @@ pub(crate) fn complain(error: &anyhow::Error) {
     }
 }
 
-/// A table without lines. The columns in `right` are aligned to the right. Control characters in cells are escaped.
+/// A table without lines. The columns in `right` are aligned to the right. Control characters in cells are escaped. In a terminal
+/// that is too narrow, cells take several lines.
 pub(crate) fn table(header: &[&str], right: &[usize], rows: Vec<Vec<String>>) -> String {
+    table_within(screen::width(), header, right, rows)
+}
+
+/// Like [`table`], but first leaves out the `optional` columns, in their order, while the terminal is too narrow. `more` is a line
+/// that then says where to find them.
+pub(crate) fn narrowed_table(
+    header: &[&str],
+    right: &[usize],
+    optional: &[usize],
+    rows: &[Vec<String>],
+    more: &str,
+) -> String {
+    let without = |hidden: &[usize], width: Option<usize>| {
+        let shown = Vec::from_iter((0..header.len()).filter(|column| !hidden.contains(column)));
+        let right = Vec::from_iter((0..shown.len()).filter(|place| right.contains(&shown[*place])));
+        let rows = rows.iter().map(|row| shown.iter().map(|column| row[*column].clone()).collect());
+        table_within(
+            width,
+            &Vec::from_iter(shown.iter().map(|column| header[*column])),
+            &right,
+            rows.collect(),
+        )
+    };
+    let width = screen::width();
+    let fits = |count: &usize| {
+        let text = without(&optional[..*count], None);
+        width.is_none_or(|width| text.lines().all(|line| line.chars().count() < width))
+    };
+    match (0..optional.len()).find(fits).unwrap_or(optional.len()) {
+        0 => without(&[], width),
+        count => format!("{}\n{more}", without(&optional[..count], width)),
+    }
+}
+
+fn table_within(width: Option<usize>, header: &[&str], right: &[usize], rows: Vec<Vec<String>>) -> String {
     let mut table = Table::new();
+    if let Some(width) = width {
+        table.set_content_arrangement(ContentArrangement::Dynamic);
+        table.set_width(u16::try_from(width).unwrap_or(u16::MAX));
+    }
     table.load_preset(comfy_table::presets::NOTHING);
     table.set_header(header);
     let escaped = |row: Vec<String>| row.iter().map(|cell| printable(cell).into_owned()).collect::<Vec<_>>();

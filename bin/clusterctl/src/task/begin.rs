@@ -11,10 +11,11 @@ use wire::{Duty, TaskKind};
 use super::moved::{MoveOptions, MoveProof, ProofJson};
 use super::watch::watch;
 use super::{Deletion, Job, TaskJson, TaskOptions, to_json, unit};
-use crate::shared::approval;
 use crate::shared::output::{count, duration, size};
 use crate::shared::question::confirm_plan;
+use crate::shared::screen::fit;
 use crate::shared::session::Session;
+use crate::shared::{approval, effects};
 
 /// Drains the disks of a node.
 ///
@@ -63,13 +64,8 @@ pub(crate) async fn fail_disk(
 ///
 /// What the cluster refused.
 pub(crate) async fn rebalance(session: &Session, options: &MoveOptions) -> anyhow::Result<()> {
-    run(
-        session,
-        of_kind(TaskKind::Rebalance),
-        options,
-        "to see how full each disk is now: clusterctl disk ls",
-    )
-    .await
+    run(session, of_kind(TaskKind::Rebalance), options, "to see how full each disk is now: clusterctl tree")
+        .await
 }
 
 /// Begins a scrub of all disks, of the disks of a node, or of one disk.
@@ -230,6 +226,9 @@ pub(crate) async fn begin_or_find(
     if !plan.shortage.is_empty() && !may_wait {
         bail!("this cannot be done: {}", plan.shortage);
     }
+    if !may_wait {
+        effects::check(plan.effects.as_ref())?;
+    }
     if options.dry_run {
         return Ok(None);
     }
@@ -318,7 +317,7 @@ pub(super) fn plan_text(kind: TaskKind, plan: &wire::TaskPlan) -> String {
         }
     }
     if let (Some(before), Some(after)) = (&plan.before, &plan.after) {
-        lines.extend(gains(before, after));
+        lines.extend(gains(before, after, plan.effects.is_none()));
     }
     if kind != TaskKind::Rebalance && plan.fullest_disk != 0 {
         let (disk, fill) = (plan.fullest_disk, percent(plan.fullest_permille));
@@ -333,11 +332,14 @@ pub(super) fn plan_text(kind: TaskKind, plan: &wire::TaskPlan) -> String {
     if !plan.shortage.is_empty() {
         lines.push(format!("missing   {}", plan.shortage));
     }
-    lines.join("\n")
+    if plan.slots > 0 {
+        lines.extend(effects::lines(plan.effects.as_ref(), 10));
+    }
+    fit(&lines.join("\n"))
 }
 
-/// The effects of a rebalance on the spread of groups and on the room of profiles.
-fn gains(before: &wire::Imbalance, after: &wire::Imbalance) -> Vec<String> {
+/// The effects of a rebalance on the spread of groups. The plan of a leader before 0.5.0 has the room of profiles only here.
+fn gains(before: &wire::Imbalance, after: &wire::Imbalance, with_room: bool) -> Vec<String> {
     let mut lines = Vec::new();
     if before.groups_crowded > 0 {
         lines.push(format!(
@@ -354,7 +356,9 @@ fn gains(before: &wire::Imbalance, after: &wire::Imbalance) -> Vec<String> {
             after.groups_without_spare
         ));
     }
-    for (now, then) in before.profiles.iter().zip(&after.profiles).filter(|(now, then)| now != then) {
+    for (now, then) in
+        before.profiles.iter().zip(&after.profiles).filter(|(now, then)| with_room && now != then)
+    {
         lines.push(format!(
             "room      {}; now {}",
             monitor::space::profile_text(then),
@@ -411,6 +415,7 @@ fn plan_json(plan: &wire::TaskPlan) -> PlanJson {
         after: plan.after.as_ref().map(imbalance),
         stuck: plan.stuck.clone(),
         shortage: plan.shortage.clone(),
+        effects: effects::to_json(plan.effects.as_ref()),
     }
 }
 
@@ -427,6 +432,7 @@ struct PlanJson {
     after: Option<ImbalanceJson>,
     stuck: String,
     shortage: String,
+    effects: Option<effects::EffectsJson>,
 }
 
 /// How evenly the disks are filled.

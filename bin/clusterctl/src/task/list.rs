@@ -1,14 +1,20 @@
 //! The subcommands of `clusterctl task`.
 
 use anyhow::Context;
+use client::Admin;
 use futures_util::future::OptionFuture;
+use os::Host;
+use proto::time::Period;
 use proto::{printable, wire};
+use wire::change_request::Change;
 use wire::{SitePhase, TaskKind, TaskState};
 
 use super::progress::progress;
-use super::{Job, kind_name, pace, restore, to_json};
+use super::{Job, fate_of_moves, kind_name, listed_json, moves, pace, restore};
+use crate::shared::approval;
 use crate::shared::arguments::Rate;
-use crate::shared::output::{table, time};
+use crate::shared::output::{labelled, table, time};
+use crate::shared::screen::fit;
 use crate::shared::session::Session;
 
 /// Prints the running tasks, and the tasks that ended lately.
@@ -19,7 +25,7 @@ use crate::shared::session::Session;
 pub(super) async fn list(session: &Session) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
     let tasks = cluster.admin().tasks().await?;
-    let json = tasks.tasks.iter().map(|task| to_json(task, pace(&tasks, task.id))).collect::<Vec<_>>();
+    let json = tasks.tasks.iter().map(|task| listed_json(&tasks, task)).collect::<Vec<_>>();
     // Below level 3, the cluster does not know this call.
     let vault =
         OptionFuture::from(session.is_operator().then(|| cluster.ask(wire::GetVault::default()))).await;
@@ -45,7 +51,11 @@ fn list_text(tasks: &wire::ListTasksReply, site: Option<Vec<String>>) -> String 
         return "no task is running, and no task has ended recently".to_owned();
     }
     let row = |task: &wire::Task| {
-        let left = if task.is_active() { progress(task, pace(tasks, task.id)) } else { progress(task, None) };
+        let mut left =
+            if task.is_active() { progress(task, pace(tasks, task.id)) } else { progress(task, None) };
+        if let Some(moves) = moves(tasks, task.id).filter(|_| !task.is_active()) {
+            left += &format!(", {} still under way", moves.slots);
+        }
         vec![
             task.id.to_string(),
             Job::of(task).to_string(),
@@ -67,7 +77,7 @@ pub(super) async fn show(session: &Session, id: u32) -> anyhow::Result<()> {
     let tasks = session.admin().await?.tasks().await?;
     let found = tasks.tasks.iter().find(|task| task.id == id);
     let task = found.with_context(|| format!("there is no task {id}: see `clusterctl task ls`"))?;
-    print(session, task, pace(&tasks, id));
+    print(session, &tasks, task);
     Ok(())
 }
 
@@ -94,6 +104,17 @@ pub(super) async fn set_limit(session: &Session, id: u32, limit: Rate) -> anyhow
     change(session, wire::SetTask { id, limit_bytes_per_s: Some(limit.0), ..Default::default() }).await
 }
 
+/// Changes the time for the old shards of a recoding.
+///
+/// # Errors
+///
+/// What the cluster refused, or that a second operator has to approve it.
+pub(super) async fn keep_old(session: &Session, id: u32, period: Period, yes: bool) -> anyhow::Result<()> {
+    approval::request(session, Change::KeepOld(wire::KeepOld { task: id, keep_ms: period.0 }), yes)
+        .await
+        .map(drop)
+}
+
 async fn change(session: &Session, set: wire::SetTask) -> anyhow::Result<()> {
     let admin = session.admin().await?;
     if session.tenant.is_some()
@@ -101,12 +122,33 @@ async fn change(session: &Session, set: wire::SetTask) -> anyhow::Result<()> {
     {
         session.check_owner(&format!("task {}", set.id), Job::of(task).tenant())?;
     }
-    print(session, &admin.set_task(set).await?, None);
+    set_and_print(session, &admin, set).await
+}
+
+/// Changes a task, and prints it with the fate of its moves.
+///
+/// # Errors
+///
+/// What the cluster refused.
+pub(crate) async fn set_and_print(
+    session: &Session,
+    admin: &Admin<Host>,
+    set: wire::SetTask,
+) -> anyhow::Result<()> {
+    let task = admin.set_task(set).await?;
+    // The change is made, so a list that fails only leaves the moves out. The rate is that of the time before the change.
+    let moves = admin.tasks().await.map(|tasks| tasks.moves).unwrap_or_default();
+    print(session, &wire::ListTasksReply { moves, ..Default::default() }, &task);
     Ok(())
 }
 
-pub(crate) fn print(session: &Session, task: &wire::Task, pace: Option<&wire::TaskPace>) {
-    session.format.print(&to_json(task, pace), || show_text(task, pace));
+pub(crate) fn print(session: &Session, tasks: &wire::ListTasksReply, task: &wire::Task) {
+    session.format.print(&listed_json(tasks, task), || {
+        let fate = moves(tasks, task.id)
+            .and_then(fate_of_moves)
+            .map(|fate| format!("\n{}", labelled("moves", &fate)));
+        fit(&(show_text(task, pace(tasks, task.id)) + &fate.unwrap_or_default()))
+    });
 }
 
 fn show_text(task: &wire::Task, pace: Option<&wire::TaskPace>) -> String {

@@ -11,13 +11,15 @@ mod progress;
 pub(crate) mod restore;
 mod watch;
 
+use proto::time::Period;
 use proto::wire;
 
 pub(crate) use begin::{delete, drain_disk, drain_node, fail_disk, rebalance, scrub};
-pub(crate) use list::{print, scrubs};
+pub(crate) use list::{print, scrubs, set_and_print};
 pub(crate) use watch::watch;
 
 use crate::shared::arguments::Rate;
+use crate::shared::output::{count, size};
 use crate::shared::session::Session;
 use job::Job;
 use serde::Serialize;
@@ -32,7 +34,7 @@ pub(crate) enum Command {
         /// Id of the task.
         id: u32,
     },
-    /// Pause: no further moves or reads begin.
+    /// Pause: no further moves or reads begin, and moves under way stop. Repairs go on.
     Pause {
         /// Id of the task.
         id: u32,
@@ -42,7 +44,7 @@ pub(crate) enum Command {
         /// Id of the task.
         id: u32,
     },
-    /// Cancel. Slots that have moved stay on their new disks, recoded data keeps its new code, and drained disks return to service.
+    /// Cancel. Moves under way end at the limit of the task, recoded data keeps its new code, and drained disks return to service.
     Cancel {
         /// Id of the task.
         id: u32,
@@ -54,6 +56,16 @@ pub(crate) enum Command {
         /// For example 200MB/s. 0 means the cluster's default.
         rate: Rate,
     },
+    /// Change the time for which a recoding keeps its old shards, also after it was cancelled.
+    KeepOld {
+        /// Id of the task.
+        id: u32,
+        /// The time from now on, at most 366d. Under the two-person rule, less than 7d needs a second operator.
+        period: Period,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
 }
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
@@ -64,6 +76,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
         Command::Resume { id } => list::set(session, id, TaskState::Running).await,
         Command::Cancel { id } => list::set(session, id, TaskState::Cancelled).await,
         Command::Limit { id, rate } => list::set_limit(session, id, rate).await,
+        Command::KeepOld { id, period, yes } => list::keep_old(session, id, period, yes).await,
     }
 }
 
@@ -159,6 +172,7 @@ pub(crate) fn to_json(task: &wire::Task, pace: Option<&wire::TaskPace>) -> TaskJ
         stuck: pace.map(|pace| pace.stuck.clone()).filter(|stuck| !stuck.is_empty()),
         restore: restore::result_json(task),
         recode: recode_json(task),
+        under_way: None,
     }
 }
 
@@ -186,6 +200,47 @@ pub(crate) struct TaskJson {
     stuck: Option<String>,
     restore: Option<restore::RestoreJson>,
     recode: Option<RecodeJson>,
+    /// Only the commands that list or change tasks have this field, and only while slots are under way.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    under_way: Option<UnderWayJson>,
+}
+
+/// The slots that a task has begun to copy.
+#[derive(Serialize)]
+struct UnderWayJson {
+    slots: u64,
+    bytes: u64,
+}
+
+/// A task of this list as JSON, with its rate and its moves.
+pub(crate) fn listed_json(tasks: &wire::ListTasksReply, task: &wire::Task) -> TaskJson {
+    let under_way =
+        moves(tasks, task.id).map(|moves| UnderWayJson { slots: moves.slots, bytes: moves.bytes });
+    TaskJson { under_way, ..to_json(task, pace(tasks, task.id)) }
+}
+
+/// The slots that a task has begun to copy, if there are any.
+pub(crate) fn moves(tasks: &wire::ListTasksReply, id: u32) -> Option<&wire::MovesUnderWay> {
+    tasks.moves.iter().find(|moves| moves.task == id)
+}
+
+/// Says what happens to the moves of a task that does not run.
+pub(crate) fn fate_of_moves(moves: &wire::MovesUnderWay) -> Option<String> {
+    let wire::MovesUnderWay { task, slots, bytes, limit_bytes_per_s: limit, .. } = *moves;
+    let slots = format!("{} of up to {}", count(slots, "slot"), size(bytes));
+    match moves.state() {
+        TaskState::Running => None,
+        TaskState::Paused => Some(format!(
+            "{slots} stop halfway, and stay readable; each first ends its present piece within the limit"
+        )),
+        _ if limit == 0 => {
+            Some(format!("{slots} still move, at the cluster's default rate: see `clusterctl task limit`"))
+        }
+        _ => Some(format!(
+            "{slots} still move, and keep the limit of {}/s; to lift it: clusterctl task limit {task} 0",
+            size(limit)
+        )),
+    }
 }
 
 /// The arguments and the findings of a scrub.

@@ -106,9 +106,10 @@ impl Layout<'_> {
         plan
     }
 
-    /// Moves the slots of the chosen groups that break their policy. Returns the shortage, if some find no room.
-    pub fn legalize(&mut self, is_chosen: impl Fn(&Group) -> bool) -> Option<CannotLeave> {
-        let (mut bytes, mut missing) = (0_u64, 0_u64);
+    /// Moves the slots of the chosen groups that break their policy. The plan has an obstacle if some find no room.
+    pub fn legalize(&mut self, is_chosen: impl Fn(&Group) -> bool) -> DrainPlan {
+        let mut plan = DrainPlan::default();
+        let mut missing = 0_u64;
         for group in 0..self.groups.len() {
             let GroupState { row, profile, bytes: slot_bytes, .. } = self.groups[group];
             if !is_chosen(row) {
@@ -119,19 +120,21 @@ impl Layout<'_> {
                 if seeker.is_excess(seeker.from) == Some(true)
                     && let Some(to) = seeker.choose(&[], Cause::Policy)
                 {
-                    bytes = bytes.saturating_add(self.shift(group, slot, to).bytes);
+                    plan.moves.push(self.shift(group, slot, to));
                 }
             }
             let excess = self.excess_slots(group, self.profiles[profile].row);
             self.groups[group].is_below_policy = excess > 0;
+            plan.slots += excess as u64;
             missing = missing.saturating_add(slot_bytes.saturating_mul(excess as u64));
         }
-        let full_percent = self.fills.backfill_full_percent;
-        (missing > 0).then_some(CannotLeave::NoRoom {
-            bytes: bytes.saturating_add(missing),
-            missing,
-            full_percent,
-        })
+        plan.slots += plan.moves.len() as u64;
+        plan.bytes = plan.moves.iter().map(|planned| planned.bytes).fold(missing, u64::saturating_add);
+        if missing > 0 {
+            let full_percent = self.fills.backfill_full_percent;
+            plan.obstacle = Some(CannotLeave::NoRoom { bytes: plan.bytes, missing, full_percent });
+        }
+        plan
     }
 
     fn excess_slots(&self, group: usize, profile: &Profile) -> usize {

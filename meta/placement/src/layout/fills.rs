@@ -1,8 +1,12 @@
 //! The space of disks, as their nodes report it.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{DiskId, wire};
+
+use crate::map::ClusterMap;
+use crate::topology::{Disk, Health, Node};
 
 /// The space of one disk. All levels of fullness are percentages of its size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,10 +61,52 @@ pub struct Fills {
     pub disks: BTreeMap<DiskId, DiskSpace>,
     /// Disks that take no slot, not even an empty one.
     pub closed: BTreeSet<DiskId>,
+    /// Disks that are not up, and whose slots wait for them. Plans count on their return.
+    pub away: BTreeSet<DiskId>,
     /// Moves and repairs fill no disk above this level.
     pub backfill_full_percent: u32,
     /// Clients fill no disk above this level.
     pub full_percent: u32,
+}
+
+impl Fills {
+    /// The map after the return of the disks that are away. Plans use it, so that a restart or a maintenance changes none of them.
+    pub fn after_return<'a>(&self, map: &'a ClusterMap) -> Cow<'a, ClusterMap> {
+        let mut returned = Cow::Borrowed(map);
+        for disk in self.away.iter().filter_map(|disk| map.disks().get(disk)) {
+            let returned = returned.to_mut();
+            let node = &map.nodes()[&disk.node];
+            if returned.nodes()[&node.id].health != Health::Up {
+                returned.put_node(Node { health: Health::Up, ..node.clone() });
+                // The node brings back only the disks that are expected.
+                for other in map.disks_of(node.id).filter(|other| !self.away.contains(&other.id)) {
+                    // The map has this disk already, so it refuses nothing.
+                    drop(returned.put_disk(Disk { health: map.disk_health(other.id), ..other.clone() }));
+                }
+            }
+            drop(returned.put_disk(Disk { health: Health::Up, ..disk.clone() }));
+        }
+        returned
+    }
+
+    /// Adds a space for each of these disks that has not reported. It can use the same part of its capacity as the best of the
+    /// usable disks that are nearest to it in size.
+    pub fn estimate(&mut self, map: &ClusterMap, disks: impl IntoIterator<Item = DiskId>) {
+        let of_disk = |disk: &Disk| {
+            self.disks.get(&disk.id).map(|space| (disk.capacity_bytes, space.size_bytes, space.weight_bytes))
+        };
+        let known =
+            BTreeSet::from_iter(map.disks().values().filter(|disk| map.is_usable(disk)).filter_map(of_disk));
+        for disk in disks.into_iter().filter_map(|disk| map.disks().get(&disk)) {
+            let nearest =
+                known.iter().rev().min_by_key(|(capacity, ..)| capacity.abs_diff(disk.capacity_bytes));
+            let Some(&(capacity, size, weight)) = nearest else { return };
+            let [size_bytes, weight_bytes] = [size, weight].map(|bytes| {
+                super::narrow(u128::from(disk.capacity_bytes) * u128::from(bytes) / u128::from(capacity))
+            });
+            self.disks.entry(disk.id).or_insert(DiskSpace { used_bytes: 0, size_bytes, weight_bytes });
+        }
+    }
 }
 
 /// No reports, and disks may be filled completely.
@@ -69,6 +115,7 @@ impl Default for Fills {
         Self {
             disks: BTreeMap::new(),
             closed: BTreeSet::new(),
+            away: BTreeSet::new(),
             backfill_full_percent: 100,
             full_percent: 100,
         }

@@ -1,6 +1,7 @@
 //! A comparison in words, as JSON, and as a page. The terminal and the page show the same [`Report`].
 
 mod page;
+mod reasons;
 mod rows;
 mod sentences;
 
@@ -22,7 +23,7 @@ pub struct Report {
     pub columns: Vec<String>,
     /// A label, and a cell for each column.
     pub rows: Vec<(&'static str, Vec<String>)>,
-    /// The reason for the verdict, the metadata, and the impossible profiles.
+    /// The reasons and the limits of the verdict, the metadata, and the impossible profiles.
     pub notes: Vec<String>,
     /// The assumptions, and the limits of the models.
     pub assumptions: Vec<String>,
@@ -38,7 +39,7 @@ impl Report {
                 .map(|(candidate, _)| candidate.profile.name().to_string())
                 .collect(),
             rows: rows::all(comparison, language),
-            notes: sentences::notes(comparison, language),
+            notes: [reasons::all(comparison, language), sentences::notes(comparison, language)].concat(),
             assumptions: sentences::assumptions(&comparison.wish, language),
         }
     }
@@ -46,7 +47,7 @@ impl Report {
 
 /// All figures of a comparison.
 pub fn json(comparison: &Comparison) -> Value {
-    let Comparison { wish, present, candidates, verdict } = comparison;
+    let Comparison { wish, present, candidates, first_year, verdict } = comparison;
     let of_candidate = |Candidate { profile, proposal, gain }: &Candidate| {
         json!({
             "name": profile.name().as_str(), "k": profile.k(), "m": profile.m(),
@@ -59,7 +60,7 @@ pub fn json(comparison: &Comparison) -> Value {
         "metadata_bytes": wish.demand.metadata_bytes() as u64,
         "metadata_volume_bytes": wish.demand.metadata_volume_bytes() as u64,
         "profiles": candidates.iter().map(of_candidate).collect::<Value>(),
-        "recommended": verdict.as_ref().ok(), "changes": verdict.as_ref().err(),
+        "recommended": verdict.as_ref().ok(), "changes": verdict.as_ref().err(), "first_year": first_year,
     })
 }
 

@@ -37,6 +37,20 @@ fn is_recommended(comparison: &Comparison, name: &str) -> bool {
     comparison.verdict.as_deref() == Ok(name)
 }
 
+/// Explains the name of the recommended profile, or else of the first one.
+fn example(comparison: &Comparison, language: Language) -> String {
+    let Some((candidate, _)) = comparison.recommended().or(possible(&comparison.candidates).next()) else {
+        return String::new();
+    };
+    let profile = &candidate.profile;
+    let [k, m, all, lost] = [profile.k(), profile.m(), profile.slots(), profile.losses_max()];
+    let name = profile.name();
+    language.pick(
+        format!("The profile {name} cuts a file into {k} parts, and adds {m} parts of redundancy. Any {lost} of these {all} may be lost."),
+        format!("Le profil {name} coupe un fichier en {k} parts, et ajoute {m} parts de redondance. On peut perdre {lost} de ces {all} parts, n’importe lesquelles."),
+    )
+}
+
 /// A bar of disks for each profile, divided into data, redundancy and free space.
 fn chart(comparison: &Comparison, language: Language) -> Markup {
     let disk_bytes = comparison.wish.hardware.disk_bytes as f64;
@@ -45,10 +59,7 @@ fn chart(comparison: &Comparison, language: Language) -> Markup {
     let width = |bytes: f64| format!("width:{:.1}%", 100.0 * bytes / disk_bytes / disks_max as f64);
     html! {
         h2 { (language.pick("Disks of the main site, for each profile", "Disques du site principal, pour chaque profil")) }
-        p { (language.pick(
-            "The profile rs-8-4 cuts a file into 8 parts, and adds 4 parts of redundancy. Any 4 of these 12 may be lost.",
-            "Le profil rs-8-4 coupe un fichier en 8 parts, et ajoute 4 parts de redondance. On peut perdre 4 de ces 12 parts, n’importe lesquelles.",
-        )) }
+        p { (example(comparison, language)) }
         p.legend {
             span { i.data {} (language.pick("data", "données")) }
             span { i.parity {} (language.pick("redundancy", "redondance")) }

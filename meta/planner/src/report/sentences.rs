@@ -5,7 +5,7 @@ use placement::FailureDomain;
 use proto::limits::SMALL_BYTES_MAX_DEFAULT;
 
 use super::{decimal, odds};
-use crate::comparison::{METADATA_BYTES_MAX, possible};
+use crate::comparison::METADATA_BYTES_MAX;
 use crate::{Comparison, Proposal, Wish};
 
 pub(super) fn demand(comparison: &Comparison, language: Language) -> Vec<String> {
@@ -45,9 +45,10 @@ pub(super) fn demand(comparison: &Comparison, language: Language) -> Vec<String>
 pub(super) fn verdict(comparison: &Comparison, language: Language) -> String {
     match &comparison.verdict {
         Ok(name) => {
-            let chosen = possible(&comparison.candidates)
-                .find(|(candidate, _)| candidate.profile.name().as_str() == name);
-            let purchase = chosen.map(|(_, proposal)| purchase(proposal, language)).unwrap_or_default();
+            let purchase = comparison
+                .recommended()
+                .map(|(_, proposal)| purchase(proposal, language))
+                .unwrap_or_default();
             language.pick(
                 format!("Recommended: {name}, with {purchase}."),
                 format!("Recommandé\u{a0}: {name}, avec {purchase}."),
@@ -64,17 +65,22 @@ pub(super) fn verdict(comparison: &Comparison, language: Language) -> String {
     }
 }
 
-fn purchase(proposal: &Proposal, language: Language) -> String {
+/// The disks and nodes of a proposal, with their price if it is known.
+pub(super) fn purchase(proposal: &Proposal, language: Language) -> String {
     let of_site = |disks, nodes| {
         [language.count(disks, "disk", "disque"), language.count(nodes, "node", "serveur")]
             .join(language.pick(" in ", " dans "))
     };
-    let main = of_site(proposal.disks, proposal.nodes);
-    match proposal.vault_disks.zip(proposal.vault_nodes).map(|(disks, nodes)| of_site(disks, nodes)) {
-        Some(vault) => language
-            .pick(format!("{main}, and a vault of {vault}"), format!("{main}, et un second site de {vault}")),
-        None => main,
+    let mut text = of_site(proposal.disks, proposal.nodes);
+    if let Some((disks, nodes)) = proposal.vault_disks.zip(proposal.vault_nodes) {
+        text += language.pick(", and a vault of ", ", et un second site de ");
+        text += &of_site(disks, nodes);
     }
+    if let Some(price) = proposal.purchase_price {
+        text += language.pick(", at a price of ", ", au prix de ");
+        text += &language.number(price.round() as u64);
+    }
+    text
 }
 
 pub(super) fn notes(comparison: &Comparison, language: Language) -> Vec<String> {

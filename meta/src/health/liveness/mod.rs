@@ -38,6 +38,8 @@ use crate::options::{Detection, Fullness};
 const GROUPS_WITHOUT_ROOM_MAX: usize = 64;
 /// Quarantined stripes that are kept by name for one disk.
 const SET_ASIDE_MAX: usize = 16;
+/// Refused disks that are kept for one node.
+const REFUSED_MAX: usize = 64;
 /// File systems that are kept for one daemon.
 const VOLUMES_MAX: usize = 4;
 const UNREPORTED: &str = "its node does not report it";
@@ -90,6 +92,8 @@ struct NodeReport {
     fullest_percent: u128,
     /// Why the node cannot open its other disks.
     closed: BTreeMap<DiskId, DiskFailure>,
+    /// The refused disks that `closed` lacks, since the map has no disk in their bays.
+    refused: Vec<wire::DiskRefusal>,
     /// How full the file systems are that the daemon needs.
     volumes: Vec<wire::Volume>,
     contact: Contact,
@@ -171,6 +175,11 @@ impl Liveness {
             let known = map.disks_of(node).filter(|disk| disk.name.as_str() == name);
             known.filter(|disk| disk.duty != AdminState::Retired).map(|disk| disk.id).max()
         };
+        let is_stranger = |report: &&wire::DiskReport| {
+            report.trouble() == DiskTrouble::Refused
+                && of_name(&report.name).is_none_or(|disk| disks.contains_key(&disk))
+        };
+        let refused = others.iter().filter(is_stranger).take(REFUSED_MAX).map(refusal_of).collect();
         let closed = others.into_iter().filter(|report| !report.failure.is_empty());
         let closed = closed.filter_map(|report| Some((of_name(&report.name)?, report)));
         let closed = Vec::from_iter(closed.filter(|(disk, _)| !disks.contains_key(disk)));
@@ -183,7 +192,8 @@ impl Liveness {
         let closed = closed.iter().map(|(disk, report)| (*disk, DiskFailure::of(report))).collect();
         let fullest_percent = disks.values().map(fill_percent).max().unwrap_or(0);
         let unheard = NodeReport::unheard(incarnation, now);
-        self.nodes.insert(node, NodeReport { disks: Some(disks), fullest_percent, closed, ..unheard });
+        self.nodes
+            .insert(node, NodeReport { disks: Some(disks), fullest_percent, closed, refused, ..unheard });
         Ok(())
     }
 
@@ -481,7 +491,29 @@ impl Liveness {
                 fills.closed.insert(disk);
             }
         }
+        fills.away =
+            map.disks().values().filter(|disk| self.is_away(map, disk)).map(|disk| disk.id).collect();
+        if !fills.away.is_empty() {
+            // A new leader has no report of them.
+            fills.estimate(map, fills.away.clone());
+        }
         fills
+    }
+
+    /// Whether the disk is not up, and the cluster waits for it: it has just gone, or is expected back.
+    fn is_away(&self, map: &ClusterMap, disk: &Disk) -> bool {
+        let OutDisks { disks: out, held_back, .. } = &self.out_disks;
+        map.disk_health(disk.id) != Health::Up
+            && disk.duty == AdminState::InService
+            && map.slots_on(disk.id) > 0
+            && !out.contains(&disk.id)
+            && !held_back.contains(&disk.id)
+            && self.failure(map, disk.id).is_none_or(|failure| failure.trouble != DiskTrouble::Broken)
+    }
+
+    /// The disks that a node refuses, in bays that have no disk of the map.
+    pub fn refused_disks(&self, node: NodeId) -> &[wire::DiskRefusal] {
+        self.nodes.get(&node).map_or(&[], |heard| &heard.refused)
     }
 
     /// Disks whose latest report says that they have no room for shards to reconstruct, with the groups of these shards.
@@ -501,6 +533,7 @@ impl NodeReport {
             disks: None,
             fullest_percent: 0,
             closed: BTreeMap::new(),
+            refused: Vec::new(),
             volumes: Vec::new(),
             contact: Contact::Connected,
         }
@@ -510,6 +543,14 @@ impl NodeReport {
 impl DiskFailure {
     fn of(report: &wire::DiskReport) -> Self {
         Self { reason: shortened(&report.failure, REASON_BYTES_MAX), trouble: report.trouble() }
+    }
+}
+
+fn refusal_of(report: &wire::DiskReport) -> wire::DiskRefusal {
+    wire::DiskRefusal {
+        name: shortened(&report.name, NAME_BYTES_MAX),
+        reason: shortened(&report.failure, REASON_BYTES_MAX),
+        ..Default::default()
     }
 }
 

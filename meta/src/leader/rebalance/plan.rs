@@ -6,7 +6,8 @@ use placement::{ClusterMap, Fills, Layout};
 use proto::{DiskId, Failure, NodeId, wire};
 use state::MetaState;
 
-use crate::planning::capacity::{layout, layout_of, of_profiles, to_numbers};
+use crate::planning::capacity::{layout_of, of_profiles, to_numbers};
+use crate::planning::effects;
 
 /// A node with slots counts for the rack that its label names. If that is wrong, a rebalance would crowd the node's real rack.
 pub(crate) fn doubtful_label(state: &MetaState) -> Option<Failure> {
@@ -20,7 +21,9 @@ pub(crate) fn doubtful_label(state: &MetaState) -> Option<Failure> {
 }
 
 pub(crate) fn plan_rebalance(state: &MetaState, fills: &Fills) -> wire::TaskPlan {
-    let map = state.with_growth(state.map());
+    let present = fills.after_return(state.map());
+    let before = layout_of(state, &present, fills);
+    let map = state.with_growth(&present);
     let mut after = layout_of(state, &map, fills);
     let plan = after.rebalance();
     let (fullest_disk, fullest_permille) = to_numbers(plan.after.fullest);
@@ -33,11 +36,12 @@ pub(crate) fn plan_rebalance(state: &MetaState, fills: &Fills) -> wire::TaskPlan
         fullest_disk,
         fullest_permille,
         shortage: String::new(),
-        before: Some(to_message(state, state.map(), &layout(state, fills))),
+        before: Some(to_message(state, &present, &before)),
         after: Some(to_message(state, &map, &after)),
         stuck: plan.stuck.map(|stuck| stuck.to_string()).unwrap_or_default(),
         limit_bytes_per_s: 0,
         receivers: u32::try_from(receivers.len()).unwrap_or(u32::MAX),
+        effects: Some(effects::compare(state, fills, &before, &after)),
     }
 }
 

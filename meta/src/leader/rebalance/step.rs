@@ -4,20 +4,22 @@
 //! a new one when the old one is done, stands still, or has other disks. The task ends when a plan has no moves. If some disks stay
 //! away from the mean, the task's reason says why.
 //!
-//! Groups with a slot on a disk that is not up do not move. The task waits for them, but not for ever.
+//! A disk that is away for a while counts as present in the plan. Groups with a slot on it do not move, and no slot moves to it. The
+//! task waits for the disk, but not for ever.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use env::{Monotonic, StorageError};
-use placement::{Group, Health, MoveLimits, PerDisk, PlannedMove, Schedule, Stuck};
+use placement::{Disk, Group, Health, MoveLimits, PerDisk, PlannedMove, Schedule, Stuck};
 use proto::{DiskId, GroupId, TaskId, wire};
 use state::map::tasks::{Job, Task};
 use state::{MetaState, leftover_disks};
 use wire::TaskState;
 
 use crate::leader::round::{Round, move_slot};
+use crate::planning::capacity::layout_of;
 
 /// No move begins while at least this many slots of a rebalance are under way.
 const UNDER_WAY_MAX: u64 = 64;
@@ -40,7 +42,7 @@ pub(crate) struct Rebalancer {
     schedule: Schedule,
     /// The number of moves with which the schedule began.
     moves_planned: usize,
-    /// The disks that were usable for the plan.
+    /// The disks that were usable for the plan, or away for a while.
     usable: Vec<DiskId>,
     /// Why the plan leaves some disks away from the mean.
     stuck: Option<Stuck>,
@@ -83,6 +85,9 @@ impl Rebalancer {
         if !self.is_done(round) && idle < IDLE_MAX {
             return Ok(None);
         }
+        // A move also waits for a target that is away, although all disks of its group are up.
+        let mut targets = self.schedule.0.iter().map(|planned| planned.step.to);
+        let absent_disk = absent_disk.or_else(|| targets.find(|disk| conditions.fills.away.contains(disk)));
         let reason = self.last_remark(state, absent_disk);
         Ok(Some(wire::EndTask { id: task.id.0, state: TaskState::Done.into(), reason }))
     }
@@ -113,8 +118,9 @@ impl Rebalancer {
     /// Makes a new plan, if the present one is outdated.
     fn update_plan(&mut self, round: &mut Round<'_>, under_way: u64) {
         let Round { state, conditions, .. } = *round;
-        let usable = state.map().disks().values().filter(|disk| state.map().is_usable(disk));
-        let usable = Vec::from_iter(usable.map(|disk| disk.id));
+        let is_counted =
+            |disk: &&Disk| state.map().is_usable(disk) || conditions.fills.away.contains(&disk.id);
+        let usable = Vec::from_iter(state.map().disks().values().filter(is_counted).map(|disk| disk.id));
         let has_other_disks = usable != self.usable;
         if !has_other_disks && !self.is_used_up(round, under_way) {
             return;
@@ -123,7 +129,11 @@ impl Rebalancer {
         if usable.iter().any(|disk| conditions.unheard.contains(disk)) {
             return;
         }
-        let plan = round.layout().clone().rebalance();
+        let plan = if conditions.fills.away.is_empty() {
+            round.layout().clone().rebalance()
+        } else {
+            layout_of(state, &conditions.fills.after_return(state.map()), &conditions.fills).rebalance()
+        };
         // If a plan stands still halfway, the next plan may only take its moves back. Such plans count, so that the task ends.
         let stopped_halfway = (1..self.moves_planned).contains(&self.schedule.0.len());
         if !has_other_disks && stopped_halfway && plan.moves.len() >= self.moves_planned {

@@ -37,6 +37,7 @@ pub(super) enum Wait {
     Turn,
     Room(String),
     Repair(String),
+    Metadata(String),
 }
 
 /// The level to which a recoding fills disks.
@@ -57,7 +58,7 @@ impl Job {
             return Err(Wait::Repair("lost slots are repaired first".to_owned()));
         }
         if round.is_metadata_short {
-            return Err(Wait::Room("the metadata servers are short of space".to_owned()));
+            return Err(Wait::Metadata("the metadata servers are short of space".to_owned()));
         }
         let profile = map.profiles().get(&batch.profile).ok_or(Wait::Turn)?;
         let slot_bytes = batch.extents.iter().map(|extent| extent.length.div_ceil(profile.k() as u64)).sum();

@@ -7,7 +7,7 @@
 //!
 //! | part | where |
 //! | --- | --- |
-//! | plan | [`plan()`] |
+//! | plan | [`plan()`], for which `survey` finds the bytes and their buckets |
 //! | step | `walk` visits the extents, `pass` makes batches of them, and `job` chooses their group and nodes. `releases` ends old extents |
 //! | progress | each swap counts its extents in the task |
 //! | obstacle | [`Decisions::waits`] |
@@ -16,9 +16,10 @@ pub(crate) mod job;
 mod pass;
 mod plan;
 mod releases;
+mod survey;
 mod walk;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use env::{KvRead, Monotonic, Rng};
 use placement::Fills;
@@ -71,6 +72,8 @@ pub struct Decisions {
     pub commands: Vec<Action>,
     /// By task: the reason why it waits.
     pub waits: BTreeMap<u32, String>,
+    /// Those of these tasks whose wait only an operator can end.
+    pub blocked: BTreeSet<u32>,
     /// A search has stopped at its limit for one round.
     pub has_more: bool,
 }
@@ -119,9 +122,22 @@ impl Recoder {
         let id = task.id.0;
         let passes = self.tasks.entry(id).or_default();
         passes.set_limit(task.limit_bytes_per_s, round.now);
+        // While a bucket has its old profile, a copy into another bucket may begin to share an extent that the walk has passed.
+        let may_gain_copies = conversion.for_shared_extents() != conversion
+            && recode::buckets_to_switch(round.state, conversion).next().is_some();
+        if may_gain_copies {
+            decisions.waits.extend(recode::writer_of(round.state, conversion).map(|reason| (id, reason)));
+            return Ok(());
+        }
         let mut wait = None;
-        while let Some(batch) = passes.next_batch(round, conversion, &mut decisions.has_more)? {
-            match Job::place(round, id, &batch, &self.running) {
+        while let Some(mut batch) = passes.next_batch(round, conversion, &mut decisions.has_more)? {
+            let mut placed = Job::place(round, id, &batch, &self.running);
+            // The disks may have room for a part of the batch.
+            while matches!(placed, Err(Wait::Room(_))) && batch.extents.len() > 1 {
+                passes.put_back(batch.extents.split_off(batch.extents.len() / 2));
+                placed = Job::place(round, id, &batch, &self.running);
+            }
+            match placed {
                 Ok(job) => {
                     passes.charge(job.bytes(), round.now);
                     self.running.push(job.clone());
@@ -149,7 +165,11 @@ impl Recoder {
             (Some(Wait::Turn), _) => None,
             // The old extents take the room that is missing, so operators should learn why they stay.
             (Some(Wait::Room(reason)), Some(of_release)) => Some(format!("{reason}; {of_release}")),
-            (Some(Wait::Room(reason) | Wait::Repair(reason)), _) => Some(reason),
+            (Some(Wait::Room(reason)), None) if !task.keeps_old_extents() => {
+                decisions.blocked.insert(id);
+                Some(format!("{reason}: type `clusterctl rebalance`. If that moves nothing, add disks first"))
+            }
+            (Some(Wait::Room(reason) | Wait::Repair(reason) | Wait::Metadata(reason)), _) => Some(reason),
             (None, of_release) if passes.has_found_nothing() => {
                 of_release.or_else(|| recode::writer_of(round.state, conversion))
             }

@@ -12,7 +12,7 @@ use state::features::recode::{self, Conversion, Destination};
 use state::map::forwarding::key_of;
 
 use super::Round;
-use super::walk::Walk;
+use super::walk::{Passed, Walk};
 
 /// The steps of a walk that the search for one batch takes.
 const STEPS_MAX: usize = 256;
@@ -102,7 +102,8 @@ impl Passes {
                     break;
                 }
                 let Some(walk) = self.walk.as_mut().filter(|walk| !walk.is_done()) else { break };
-                self.waiting.extend(walk.step(round.state, round.kv, count_max)?);
+                let passed = walk.step(round.state, round.kv, count_max)?;
+                self.take(round, conversion, passed)?;
                 continue;
             };
             let Some(profile) = self.judge(round, conversion, &extent)? else { continue };
@@ -117,6 +118,20 @@ impl Passes {
         }
         self.put_back(of_other_profile);
         Ok(batch)
+    }
+
+    /// Queues the extents of a step. Only the walk knows that extents are shared, so those are judged here already.
+    fn take<R>(&mut self, round: &Round<'_, R>, conversion: Conversion, passed: Passed) -> Result<()> {
+        let strict = conversion.for_shared_extents();
+        for extent in passed.extents {
+            if passed.shared_content.is_none()
+                || strict == conversion
+                || self.judge(round, strict, &extent)?.is_some()
+            {
+                self.waiting.push_back(extent);
+            }
+        }
+        Ok(())
     }
 
     /// Begins a pass, if one is due.

@@ -11,17 +11,21 @@ use state::db::tables as t;
 use state::db::tx::decode;
 use state::features::recode;
 use state::map::swaps::all_releases;
-use state::map::tasks::{Job, Task};
+use state::map::tasks::Task;
 
 use super::Round;
 
 /// The batches that one round looks at.
 const PAGE: usize = 16;
+/// The batches among which one round searches those with a shortened time.
+const SEARCH_PAGE: usize = 1024;
 
 /// The position in the queue of releases. The search passes a batch that has to wait, and starts over at the first one that is not due.
 #[derive(Default)]
 pub(super) struct Releases {
     after: Option<Bytes>,
+    /// The position of a second search. A shortened time does not change the order of the queue, so such batches may be anywhere.
+    shortened_after: Option<Bytes>,
     /// By task: the first obstacle since the search has started over.
     obstacles: BTreeMap<u32, String>,
 }
@@ -39,24 +43,63 @@ impl Releases {
         let mut commands = Vec::new();
         for (place, (key, value)) in (1..).zip(kv.scan(t::SWAPS, &range, Order::Ascending, PAGE)?) {
             let release: wire::ReleaseExtents = decode(t::SWAPS, value)?;
-            // Drops that cannot be confirmed would hold up other drops.
-            let absence = round
-                .absent_voter
-                .map(|id| format!("metadata server {id} has to confirm that the old shards may go"));
-            match recode::obstacle_to_release(state, kv, &release, wall)?.or(absence) {
-                Some(reason) => _ = self.obstacles.entry(release.task).or_insert(reason),
-                None => commands.push(Action::ReleaseExtents(release)),
-            }
+            self.judge(round, release, &mut commands)?;
             if place == PAGE && release.due_ms <= state.retention_time_at(wall).as_millis() {
                 self.after = Some(key);
             }
         }
+        self.search_shortened(round, &mut commands)?;
         Ok(commands)
+    }
+
+    fn search_shortened<R>(&mut self, round: &Round<'_, R>, commands: &mut Vec<Action>) -> Result<()> {
+        let now_ms = round.state.retention_time_at(round.wall).as_millis();
+        if round.state.upkeep().keep_old.iter().all(|row| now_ms < row.due_ms) {
+            return Ok(());
+        }
+        let range = match self.shortened_after.take() {
+            Some(after) => all_releases().after(&after),
+            None => all_releases(),
+        };
+        let mut found = 0;
+        for (place, (key, value)) in
+            (1..).zip(round.kv.scan(t::SWAPS, &range, Order::Ascending, SEARCH_PAGE)?)
+        {
+            let release: wire::ReleaseExtents = decode(t::SWAPS, value)?;
+            let is_shortened = now_ms < release.due_ms && recode::due_ms(round.state, &release) <= now_ms;
+            if is_shortened && !commands.contains(&Action::ReleaseExtents(release)) {
+                self.judge(round, release, commands)?;
+                found += 1;
+            }
+            if found == PAGE || place == SEARCH_PAGE {
+                self.shortened_after = Some(key);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the command that releases a batch, or notes why the batch stays.
+    fn judge<R>(
+        &mut self,
+        round: &Round<'_, R>,
+        release: wire::ReleaseExtents,
+        commands: &mut Vec<Action>,
+    ) -> Result<()> {
+        // Drops that cannot be confirmed would hold up other drops.
+        let absence = round
+            .absent_voter
+            .map(|id| format!("metadata server {id} has to confirm that the old shards may go"));
+        match recode::obstacle_to_release(round.state, round.kv, &release, round.wall)?.or(absence) {
+            Some(reason) => _ = self.obstacles.entry(release.task).or_insert(reason),
+            None => commands.push(Action::ReleaseExtents(release)),
+        }
+        Ok(())
     }
 
     /// Why the old extents of a task stay, or else those before them in the queue.
     pub(super) fn obstacle(&self, task: &Task) -> Option<String> {
-        if !matches!(&task.job, Job::Recoding(recoding) if recoding.kept_bytes > 0) {
+        if !task.keeps_old_extents() {
             return None;
         }
         self.obstacles.get(&task.id.0).or(self.obstacles.values().next()).cloned()

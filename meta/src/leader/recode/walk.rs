@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError, Table};
 use proto::{ExtentId, GroupId, wire};
 use state::MetaState;
 use state::db::tables as t;
-use state::db::tx::decode;
+use state::db::tx::{decode, row};
 use state::features::recode::{self, Source};
 
 /// The position of one pass.
@@ -15,7 +16,42 @@ pub(super) enum Walk {
     Groups(BTreeSet<(ExtentId, GroupId)>),
     /// The rows that are left, the next ones last. Rows move from uploads to objects, older versions and deleted versions, and the
     /// walk follows them in this order.
-    Rows(Vec<(Table, KeyRange)>),
+    Rows(Vec<Rows>),
+}
+
+/// The extents that one step has passed.
+#[derive(Default)]
+pub(super) struct Passed {
+    /// Some may be recoded already.
+    pub(super) extents: Vec<wire::ExtentRef>,
+    /// The id of their content, if several versions share it. Only the walk of a bucket knows that.
+    pub(super) shared_content: Option<Bytes>,
+    /// The rows that the step has read, and the bytes of the versions and parts among them.
+    pub(super) rows: usize,
+    pub(super) object_bytes: u64,
+}
+
+/// Rows that a walk still has to read.
+pub(super) struct Rows {
+    table: Table,
+    range: KeyRange,
+    shared_content: Option<Bytes>,
+}
+
+impl Rows {
+    fn new(table: Table, range: KeyRange) -> Self {
+        Self { table, range, shared_content: None }
+    }
+
+    fn of_content(kv: &dyn KvRead, content: Bytes) -> Result<Self, StorageError> {
+        let head: Option<wire::ContentRow> = row(kv, t::CONTENTS, &t::content_key(&content, 0))?;
+        let is_shared = head.is_some_and(|head| head.objects > 1);
+        Ok(Self {
+            table: t::CONTENTS,
+            range: t::rows_of_id(&content),
+            shared_content: is_shared.then_some(content),
+        })
+    }
 }
 
 impl Walk {
@@ -26,11 +62,11 @@ impl Walk {
                 Self::Groups(groups.map(|group| (ExtentId(0), group.id)).collect())
             }
             Source::Bucket(id) => {
-                let deleted = state
-                    .names_of(id)
-                    .map(|(tenant, name)| (t::DELETED, KeyRange::prefix(&t::deleted_of(tenant, name))));
-                let others =
-                    [t::VERSIONS, t::OBJECTS, t::OPEN_UPLOADS].map(|table| (table, t::rows_of(id.0)));
+                let deleted = state.names_of(id).map(|(tenant, name)| {
+                    Rows::new(t::DELETED, KeyRange::prefix(&t::deleted_of(tenant, name)))
+                });
+                let others = [t::VERSIONS, t::OBJECTS, t::OPEN_UPLOADS]
+                    .map(|table| Rows::new(table, t::rows_of(id.0)));
                 Self::Rows(deleted.into_iter().chain(others).collect())
             }
         }
@@ -43,17 +79,17 @@ impl Walk {
         }
     }
 
-    /// The extents of at most `rows_max` further rows. Some may be recoded already.
+    /// Reads at most `rows_max` further rows.
     pub(super) fn step(
         &mut self,
         state: &MetaState,
         kv: &dyn KvRead,
         rows_max: usize,
-    ) -> Result<Vec<wire::ExtentRef>, StorageError> {
+    ) -> Result<Passed, StorageError> {
         let mut found = Vec::new();
         match self {
             Self::Groups(groups) => {
-                let Some((mut last, group)) = groups.pop_first() else { return Ok(found) };
+                let Some((mut last, group)) = groups.pop_first() else { return Ok(Passed::default()) };
                 let range = t::rows_of(group.0).after(&t::extent_key(group, last));
                 for (key, value) in kv.scan(t::EXTENTS, &range, Order::Ascending, rows_max)? {
                     last = t::extent_of(&key)?.1;
@@ -63,34 +99,46 @@ impl Walk {
                 if found.len() == rows_max {
                     groups.insert((last, group));
                 }
-                Ok(found)
+                Ok(Passed { rows: found.len(), extents: found, ..Passed::default() })
             }
             Self::Rows(ranges) => {
-                let Some((table, range)) = ranges.pop() else { return Ok(found) };
+                let Some(Rows { table, range, shared_content }) = ranges.pop() else {
+                    return Ok(Passed::default());
+                };
                 let rows = kv.scan(table, &range, Order::Ascending, rows_max)?;
                 // The rest of this range comes after the rows that these rows lead to.
                 if let Some((last, _)) = rows.last()
                     && rows.len() == rows_max
                 {
-                    ranges.push((table, range.after(last)));
+                    ranges.push(Rows {
+                        table,
+                        range: range.after(last),
+                        shared_content: shared_content.clone(),
+                    });
                 }
+                let mut passed = Passed { rows: rows.len(), shared_content, ..Passed::default() };
                 for (key, value) in rows {
                     match table {
-                        t::OPEN_UPLOADS => {
-                            ranges.push((t::PARTS, t::rows_of_id(&t::open_upload_of(&key)?.1.to_bytes())))
+                        t::OPEN_UPLOADS => ranges
+                            .push(Rows::new(t::PARTS, t::rows_of_id(&t::open_upload_of(&key)?.1.to_bytes()))),
+                        t::PARTS => {
+                            let part: wire::PartRow = decode(table, value)?;
+                            passed.object_bytes = passed.object_bytes.saturating_add(part.size);
+                            found.extend(part.extents);
                         }
-                        t::PARTS => found.extend(decode::<wire::PartRow>(table, value)?.extents),
                         t::CONTENTS => found.extend(decode::<wire::ContentRow>(table, value)?.extents),
                         _ => {
                             let row: wire::ObjectRow = decode(table, value)?;
+                            passed.object_bytes = passed.object_bytes.saturating_add(row.size);
                             if !row.content.is_empty() {
-                                ranges.push((t::CONTENTS, t::rows_of_id(&row.content)));
+                                ranges.push(Rows::of_content(kv, row.content)?);
                             }
                             found.extend(row.extents);
                         }
                     }
                 }
-                state.current_extents(kv, found)
+                passed.extents = state.current_extents(kv, found)?;
+                Ok(passed)
             }
         }
     }

@@ -30,6 +30,8 @@ pub struct Pace {
     made_bytes_per_s_max: u64,
     /// By task: the reason why a recoding waits, from the last round of the recoder.
     pub recodings_waiting: BTreeMap<u32, String>,
+    /// Those of them whose wait only an operator can end.
+    pub recodings_blocked: BTreeSet<u32>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -104,6 +106,18 @@ impl Pace {
         };
         self.seen.iter().filter_map(pace).collect()
     }
+
+    /// The running tasks that stand still, apart from recodings that only wait for their time.
+    pub fn blocked(&self, state: &MetaState) -> Vec<wire::TaskPace> {
+        let mut paces = self.all();
+        paces.retain(|pace| {
+            let is_running = state.tasks().running().any(|task| task.id.0 == pace.id);
+            let only_waits =
+                self.recodings_waiting.contains_key(&pace.id) && !self.recodings_blocked.contains(&pace.id);
+            is_running && !pace.stuck.is_empty() && !only_waits
+        });
+        paces
+    }
 }
 
 impl History {
@@ -147,12 +161,33 @@ fn made_bytes_per_s(state: &MetaState, reports: &Liveness, task: TaskId) -> Opti
     state.work().moving_to(task).filter_map(made).reduce(u64::saturating_add)
 }
 
-/// The limit for the slots that move to a node; 0 for no limit. A task's limit is divided among the nodes on which its slots are
-/// rebuilding. A node that works for several tasks has the sum of its parts.
+/// The limits for the slots that move to a node: one for each task that has its own, and the default for all other moves. So the
+/// limit of a task slows no other work, and no other work lifts it.
+///
+/// A task's limit is divided among the nodes on which its slots are rebuilding. The other nodes get it, too, since they may learn of
+/// a move before their next heartbeat. A cancelled task keeps its limit until its last move has ended.
+pub fn move_limits(state: &MetaState, node: NodeId, default: &Throttle) -> Vec<wire::MoveLimit> {
+    let (map, work) = (state.map(), state.work());
+    let receiving = map.disks_of(node).filter(|disk| work.rebuilds(disk.id).next().is_some()).count();
+    let mut limits = vec![wire::MoveLimit { task: 0, bytes_per_s: default.moves_to(receiving) }];
+    for task in state.tasks().all().filter(|task| task.limit_bytes_per_s > 0) {
+        let nodes = work.moving_to(task.id).filter_map(|(disk, _)| Some(map.disks().get(&disk)?.node));
+        let nodes = BTreeSet::from_iter(nodes).len() as u64;
+        if nodes > 0 || task.is_active() {
+            limits.push(wire::MoveLimit {
+                task: task.id.0,
+                bytes_per_s: task.limit_bytes_per_s.div_ceil(nodes.max(1)),
+            });
+        }
+    }
+    limits
+}
+
+/// The one limit for all slots that move to a node before 0.5.0; 0 for no limit. It is the sum of the node's parts of the tasks.
 pub fn move_limit(state: &MetaState, node: NodeId, default: &Throttle) -> u64 {
     let (map, work) = (state.map(), state.work());
     let mut sum = None;
-    for task in state.tasks().active() {
+    for task in state.tasks().all() {
         let nodes = || work.moving_to(task.id).filter_map(|(disk, _)| Some(map.disks().get(&disk)?.node));
         let part = match (nodes().filter(|to| *to == node).count(), task.limit_bytes_per_s) {
             (0, _) => continue,

@@ -116,7 +116,11 @@ async fn round<E: DaemonEnv>(
         })
     });
     let decisions = decided.map_err(failed)?;
-    shared.leader_state(term).pace.recodings_waiting = decisions.waits;
+    {
+        let pace = &mut shared.leader_state(term).pace;
+        pace.recodings_waiting = decisions.waits;
+        pace.recodings_blocked = decisions.blocked;
+    }
     for action in decisions.commands {
         shared.try_out(&action);
         if propose(shared, action).await.is_err() {

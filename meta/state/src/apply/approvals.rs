@@ -95,6 +95,7 @@ impl MetaState {
             | Change::AcceptChanges(_)
             | Change::ForgetVault(_)
             | Change::Recode(_)
+            | Change::KeepOld(_)
             | Change::Revoke(_) => (self.operators_needed(change, None) > 1, "this setting"),
         };
         if weakens_protection && self.safeguards().needs_two_persons {
@@ -215,6 +216,7 @@ impl MetaState {
             Change::EraseTenant(erase) => keys::erase_tenant(self, tx, erase)?,
             Change::UndoErasure(undo) => keys::undo_erasure(self, tx, undo)?,
             Change::Recode(order) => recode::begin_recode(self, tx, order)?,
+            Change::KeepOld(keep) => recode::keep_old(self, tx, keep)?,
             // The signed request has the id, and is applied only once.
             Change::AddMember(_)
             | Change::RemoveMember(_)

@@ -1,6 +1,6 @@
 //! The status of the cluster for operators. Every number is read from the records that the work itself commits to.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
 use env::{KvRead, Order, StorageError};
@@ -53,6 +53,9 @@ pub fn get_status(state: &SiteLayer, kv: &dyn KvRead) -> Result<wire::GetStatusR
         bytes_unreadable: left.bytes_unreadable,
         bytes_rebuilding: bytes_rebuilding(state),
         bytes_away: state.slots_and_bytes(&down).1,
+        moves: moves_under_way(state),
+        kept_old_bytes: state.replaced_bytes().values().copied().fold(0, u64::saturating_add),
+        kept_old_stored_bytes: kept_old_stored_bytes(state),
         sites: state.sites_status(),
         upkeep: Some(state.upkeep().clone()),
         ..Default::default()
@@ -117,7 +120,7 @@ impl Redundancy {
             } else {
                 (profile.losses_max(), true)
             };
-            all.add(disks, readable, state.group_bytes(group.id));
+            all.add(disks, readable, state.current_bytes(group.id));
         }
         Ok(all)
     }
@@ -170,6 +173,38 @@ pub(crate) fn missing_of(
         return Ok(BTreeSet::from([any]));
     }
     rows.iter().map(|(_, value)| t::mask_of(value)).collect()
+}
+
+/// For each task, the slots that it is copying from disks that still have them. Lost slots are repairs, which no task governs.
+pub fn moves_under_way(state: &SiteLayer) -> Vec<wire::MovesUnderWay> {
+    let map = state.map();
+    let mut all = BTreeMap::new();
+    for (disk, group) in state.work().all_rebuilds() {
+        let Some((_, slot)) = map.groups().get(&group).and_then(|group| group.slot_on(disk)) else {
+            continue;
+        };
+        let Some(task) = slot.task.and_then(|task| state.tasks().get(task)) else { continue };
+        if slot.source().is_none_or(|source| map.disk_health(source) == Health::Down) {
+            continue;
+        }
+        let moves = all.entry(task.id).or_insert(wire::MovesUnderWay {
+            task: task.id.0,
+            state: task.state.into(),
+            limit_bytes_per_s: task.limit_bytes_per_s,
+            ..Default::default()
+        });
+        moves.slots += 1;
+        moves.bytes = moves.bytes.saturating_add(state.slot_bytes(group));
+    }
+    all.into_values().collect()
+}
+
+fn kept_old_stored_bytes(state: &SiteLayer) -> u64 {
+    let stored = |(group, bytes): (&GroupId, &u64)| {
+        let group = state.map().groups().get(group)?;
+        Some(state.bytes_per_slot(group, *bytes).saturating_mul(count(group.slots.len())))
+    };
+    state.replaced_bytes().iter().filter_map(stored).fold(0, u64::saturating_add)
 }
 
 fn bytes_rebuilding(state: &SiteLayer) -> u64 {

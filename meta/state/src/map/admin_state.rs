@@ -127,6 +127,9 @@ impl MapLayer {
             self.finish_task(tx, task, &Ending::done());
         }
         self.set_duty(tx, &disks, AdminState::Retired, "its node was removed")?;
+        if self.level() >= proto::Level::CORRECTIONS && self.nodes_in_maintenance().contains(&id) {
+            self.change_upkeep(tx, |upkeep| upkeep.maintenance.retain(|row| row.node != id.0));
+        }
         Ok(Outcome::Done(true))
     }
 

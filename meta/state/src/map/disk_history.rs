@@ -51,6 +51,15 @@ impl MapLayer {
         Ok(Outcome::Done(true))
     }
 
+    /// Adds the event after which the earlier ones raise no problem. They stay in the history.
+    pub(crate) fn clear_disk(&mut self, tx: &mut Tx<'_>, clear: wire::ClearDisk) -> Result<Outcome> {
+        let disk = self.known_disk(clear.disk)?.id;
+        let mut history = self.disk_history(disk).cloned().unwrap_or_default();
+        add_event(&mut history, DiskEventKind::Cleared, tx.now.as_millis(), 0);
+        self.put_disk_history(tx, disk, history);
+        Ok(Outcome::Done(true))
+    }
+
     /// Dates events in the future back to now. They would count as recent for too long.
     pub(crate) fn lower_disk_events(&mut self, tx: &mut Tx<'_>) {
         let now_ms = tx.now.as_millis();
@@ -101,29 +110,28 @@ fn with_note(mut history: wire::DiskHistory, note: wire::NoteDisk, time_ms: u64)
         history.device = Some(device);
     }
     let smart = note.smart.unwrap_or_default();
-    let mut add = |kind: DiskEventKind, defects| {
-        let events = &mut history.events;
-        let of_kind = Vec::from_iter((0..events.len()).filter(|at| events[*at].kind() == kind));
-        if kind == DiskEventKind::ExpectsFailure && !of_kind.is_empty() {
-            return;
-        }
-        if of_kind.len() >= EVENTS_MAX {
-            events.remove(of_kind[0]);
-        }
-        events.push(wire::DiskEvent { time_ms, kind: kind.into(), defects });
-    };
     if note.became_slow {
-        add(DiskEventKind::Slow, 0);
+        add_event(&mut history, DiskEventKind::Slow, time_ms, 0);
     }
     // The defects that a disk has at its first reading are no growth.
     if let Some((defects, _)) = smart.defects.zip(history.defects).filter(|(now, before)| now > before) {
-        add(DiskEventKind::DefectsGrew, defects);
+        add_event(&mut history, DiskEventKind::DefectsGrew, time_ms, defects);
     }
-    if smart.is_failing {
-        add(DiskEventKind::ExpectsFailure, 0);
+    let is_known = history.open_events().iter().any(|event| event.kind() == DiskEventKind::ExpectsFailure);
+    if smart.is_failing && !is_known {
+        add_event(&mut history, DiskEventKind::ExpectsFailure, time_ms, 0);
     }
     history.defects = smart.defects.or(history.defects);
     history
+}
+
+fn add_event(history: &mut wire::DiskHistory, kind: DiskEventKind, time_ms: u64, defects: u64) {
+    let events = &mut history.events;
+    let of_kind = Vec::from_iter((0..events.len()).filter(|at| events[*at].kind() == kind));
+    if of_kind.len() >= EVENTS_MAX {
+        events.remove(of_kind[0]);
+    }
+    events.push(wire::DiskEvent { time_ms, kind: kind.into(), defects });
 }
 
 #[cfg(test)]
@@ -162,6 +170,15 @@ mod tests {
             (18, DiskEventKind::Slow, 0),
         ];
         assert_eq!((&events[..3], events.len(), history.defects), (&first[..], 2 + EVENTS_MAX, Some(7)));
+    }
+
+    /// A device that still expects to fail raises its warning again after an operator has cleared it.
+    #[test]
+    fn a_cleared_warning_can_return() {
+        let mut history = after([reading(0, true)]);
+        add_event(&mut history, DiskEventKind::Cleared, 5, 0);
+        assert_eq!(with_note(history.clone(), reading(0, false), 6).open_events(), []);
+        assert_eq!(with_note(history, reading(0, true), 6).open_events().len(), 1);
     }
 
     /// The row keeps its format.

@@ -69,6 +69,7 @@ pub fn get_node_map(
         let mut placement = to_placement(map, group).map_err(|error| wrong = Err(wrong_map(error))).ok()?;
         for (place, slot) in placement.places.iter_mut().zip(&group.slots) {
             place.is_paused = state.is_paused(slot);
+            place.task = slot.task.map_or(0, |task| task.0);
         }
         Some(placement)
     });

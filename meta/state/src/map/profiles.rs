@@ -217,7 +217,12 @@ impl MapLayer {
         main.into_iter().chain(main.and_then(|main| self.map.profiles().get(&main.small()?.profile)))
     }
 
-    pub(crate) fn profile_for_bucket(&self, name: &str) -> Result<ProfileId> {
+    /// The profile of this name.
+    ///
+    /// # Errors
+    ///
+    /// When there is none that a bucket can have.
+    pub fn profile_for_bucket(&self, name: &str) -> Result<ProfileId> {
         let name: ProfileName = name.parse()?;
         if name.as_str().ends_with(SMALL_SUFFIX) {
             let sentence =

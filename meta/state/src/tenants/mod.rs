@@ -66,13 +66,23 @@ impl TenantLayer {
     }
 
     /// All tenants, by name.
-    pub(crate) fn tenant_rows(&self) -> &BTreeMap<String, wire::TenantRow> {
+    pub fn tenant_rows(&self) -> &BTreeMap<String, wire::TenantRow> {
         &self.tenants
     }
 
     /// All buckets, also those that a task is deleting.
     pub(crate) fn bucket_rows(&self) -> &SharedMap<BucketId, wire::BucketRow> {
         &self.buckets
+    }
+
+    /// The same buckets, in the order of their ids.
+    pub fn all_buckets(&self) -> impl Iterator<Item = &wire::BucketRow> {
+        self.buckets.values()
+    }
+
+    /// The one of them with this id.
+    pub fn bucket_with_id(&self, id: BucketId) -> Option<&wire::BucketRow> {
+        self.buckets.get(&id)
     }
 
     /// The buckets that have a name, by tenant and name.
@@ -124,7 +134,12 @@ impl TenantLayer {
         })
     }
 
-    pub(crate) fn bucket(&self, tenant: &str, name: &str) -> Result<&wire::BucketRow, Failure> {
+    /// The bucket of this name.
+    ///
+    /// # Errors
+    ///
+    /// When the tenant or the bucket does not exist.
+    pub fn bucket(&self, tenant: &str, name: &str) -> Result<&wire::BucketRow, Failure> {
         let id = TenantId(self.tenant(tenant)?.id);
         name.parse::<BucketName>()?;
         self.bucket_ids.get(&(id, name.to_owned())).and_then(|id| self.buckets.get(id)).ok_or_else(|| {

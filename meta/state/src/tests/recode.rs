@@ -254,6 +254,34 @@ fn old_extents_wait_for_time_backups_and_whole_successors() {
     assert_eq!(wire::ForwardingRow::decode(reply.successors[&0].clone()).unwrap().new, new);
 }
 
+/// The time can be made longer and shorter, also for a cancelled task. It has a limit, and a short one is guarded like an order.
+#[test]
+fn a_wrong_time_for_old_extents_is_corrected() {
+    let (mut cluster, old) = recoding();
+    cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: 5 }));
+    let (_, release) = cluster.swap(&old, "wide");
+    let task = cluster.state.task_rows().all().last().unwrap().id;
+    let keep_for = |days: u64| Change::KeepOld(wire::KeepOld { task, keep_ms: days * DAY_MS });
+    cluster.ask_for(keep_for(300));
+    cluster.set_recoding(wire::TaskState::Cancelled);
+    cluster.pass(2 * RECODE_KEEP_MS);
+    cluster.keep_backups("here", u64::MAX);
+    cluster.refused(release.clone(), ErrorCode::Locked, "stay until");
+
+    for wrong in [keep_for(70 * 365), Change::KeepOld(wire::KeepOld { task: task + 1, keep_ms: DAY_MS })] {
+        let request = cluster.request(wrong);
+        let refusal = cluster.refusal(Action::SignChange(sign(&request, "operator/alice")));
+        assert_eq!(refusal, ErrorCode::InvalidRequest.number());
+    }
+    cluster.ask_for(Change::NeedsTwoPersons(true));
+    let request = cluster.ask_for(keep_for(0));
+    cluster.refused(release.clone(), ErrorCode::Locked, "stay until");
+    cluster.done(Action::SignChange(sign(&request, "operator/bob")));
+    cluster.done(release);
+    cluster.verify();
+    assert!(cluster.state.replaced_bytes().iter().next().is_none());
+}
+
 /// A server that has not seen a swap cannot free its new extent together with the leader.
 #[test]
 fn an_orphaned_new_extent_needs_all_voters() {

@@ -38,7 +38,7 @@ impl VersionLayer {
     /// Whether all extents of an object are stored with this profile.
     pub(crate) fn has_profile(
         &self,
-        tx: &Tx<'_>,
+        tx: &mut Tx<'_>,
         object: &wire::ObjectRow,
         profile: proto::ProfileId,
     ) -> Result<bool> {
@@ -48,6 +48,7 @@ impl VersionLayer {
                 extents.extend(decode::<wire::ContentRow>(t::CONTENTS, value)?.extents);
             }
         }
+        tx.work += extents.len();
         let extents = self.current_extents(&tx.view(), extents)?;
         let mut groups =
             extents.iter().filter_map(|extent| self.map().groups().get(&proto::GroupId(extent.group)));

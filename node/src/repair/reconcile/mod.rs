@@ -246,7 +246,8 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
     /// Compares the extents behind `after`. Drops the shards that do not belong there, and records the lost ones.
     async fn compare(&mut self, group: GroupId, after: Option<ExtentId>) -> Result<Page, Failure> {
         let node = self.node;
-        let alone = node.env.clock().timeout(GROUP_WITHIN, node.groups.lock(group)).await;
+        let locks = async { (node.scrubbed_groups.lock(group).await, node.groups.lock(group).await) };
+        let alone = node.env.clock().timeout(GROUP_WITHIN, locks).await;
         let _alone = alone.map_err(|Elapsed| {
             Failure::new(ErrorCode::Unavailable, format!("group {group} is being repaired"))
         })?;

@@ -25,6 +25,7 @@ async fn with_bucket(scene: &mut Scene) -> u64 {
         let uuid = u128::from(node).to_be_bytes().to_vec().into();
         let disk = wire::DiskReport { uuid, name: "d".into(), capacity_bytes: 1 << 40, ..Default::default() };
         let register = wire::RegisterNode {
+            takes_refusals: false,
             node,
             incarnation: 1,
             site: "s".into(),

@@ -104,6 +104,7 @@ fn registration(machine: &MetaState, node: u32, draws: &Stream) -> wire::Registe
         ..Default::default()
     };
     wire::RegisterNode {
+        takes_refusals: false,
         node,
         incarnation: known.incarnation.0.saturating_add(1),
         site: any_node().site.to_string(),

@@ -80,8 +80,15 @@ fn of_nodes(latest: &Metadata) -> Vec<Action> {
     let register = |change: &dyn Fn(&mut wire::RegisterNode)| {
         let (site, rack) = ("s1".to_owned(), "r1".to_owned());
         let address = "nowhere:1".to_owned();
-        let mut register =
-            wire::RegisterNode { node: NOBODY, incarnation: 1, site, rack, address, disks: Vec::new() };
+        let mut register = wire::RegisterNode {
+            takes_refusals: false,
+            node: NOBODY,
+            incarnation: 1,
+            site,
+            rack,
+            address,
+            disks: Vec::new(),
+        };
         change(&mut register);
         Action::RegisterNode(register)
     };

@@ -2,8 +2,8 @@
 //! rebalance and scrub disks, and cancel tasks.
 //!
 //! They send the usual commands, and the service has to decide whether each is possible. No data is lost by this: a disk is taken
-//! out only when the metadata say that it is no longer needed, or if it was lost before. After the last fault, operators resume or
-//! cancel paused tasks, and remove small rate limits ([`conclude`]). All running tasks must then end, even if the disks that they
+//! out only when the metadata say that it is no longer needed, or if it was lost before. After the last fault, operators hold
+//! their tasks until the repairs have ended. Then they resume or cancel paused tasks, and remove small rate limits ([`conclude`]). All running tasks must then end, even if the disks that they
 //! drain were lost.
 
 mod begin;

@@ -46,6 +46,7 @@ pub(crate) fn command(draw: &Draw<'_>, replica: &Replica) -> Action {
                     smart: wire::Smart { defects: number, ..Default::default() },
                     became_slow: true
                 }),
+                3 => action!(ClearDisk { disk: node, command_id }),
                 0 => action!(EndMaintenance { of, command_id }),
                 1 => action!(ExpireMaintenance {
                     node: running.map_or(node, |row| row.node),

@@ -86,6 +86,12 @@ async fn open(release: &str) {
         version.level() < Level::RECOVERY,
         "only older clusters ask operators to choose"
     );
+    if is_undecided {
+        let advice = "protect full-disks purge-early";
+        assert!(cluster.run("health").out.contains(advice));
+        cluster.run(&format!("{advice} --yes")).ok();
+        assert!(!cluster.run("health").out.contains("FULL_DISKS_UNDECIDED"));
+    }
     // Backups came with S3.
     if version.s3_versions().is_some() {
         restore_released_backup(&cluster, &version);

@@ -134,6 +134,20 @@ impl Cluster {
     }
 
     pub fn ask<T>(&self, question: impl FnOnce(&mut Layout<'_>) -> T) -> T {
+        self.ask_on(&self.map, &self.fills(), question)
+    }
+
+    pub fn ask_on<T>(
+        &self,
+        map: &ClusterMap,
+        fills: &Fills,
+        question: impl FnOnce(&mut Layout<'_>) -> T,
+    ) -> T {
+        question(&mut Layout::new(map, fills, |group| self.slot_bytes[&group.id]))
+    }
+
+    /// The space as the nodes would report it.
+    pub fn fills(&self) -> Fills {
         let space = |(disk, used_bytes)| {
             let capacity_bytes = self.map.disks()[&disk].capacity_bytes;
             let report = wire::DiskReport {
@@ -144,9 +158,7 @@ impl Cluster {
             };
             (disk, DiskSpace::of(&report, 95))
         };
-        let fills =
-            Fills { disks: self.used().into_iter().map(space).collect(), full_percent: 95, ..up_to(90) };
-        question(&mut Layout::new(&self.map, &fills, |group| self.slot_bytes[&group.id]))
+        Fills { disks: self.used().into_iter().map(space).collect(), full_percent: 95, ..up_to(90) }
     }
 
     /// Writes extents to the groups in turn until the cluster refuses. Returns the bytes that got all their shards, and all bytes.

@@ -3,6 +3,7 @@
 #![allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_possible_wrap)]
 
 mod cluster;
+mod laws;
 
 use std::collections::BTreeMap;
 
@@ -35,7 +36,7 @@ fn on_each_cluster(limits: &[(&str, f64, f64)], judge: impl Fn(Cluster, &mut Dra
 
 #[test]
 fn the_promised_space_can_be_written() {
-    on_each_cluster(&[("with all shards", 0.9, 1.02), ("until the refusal", 0.9, 1.02)], |cluster, _| {
+    on_each_cluster(&[("with all shards", 0.95, 1.02), ("until the refusal", 0.95, 1.02)], |cluster, _| {
         let promised = cluster.ask(|layout| layout.capacity(&cluster.profile));
         let [whole, all] = cluster.fill_up();
         vec![
@@ -237,7 +238,7 @@ fn a_larger_domain_needs_room() {
     put_all(&mut map, &groups);
     map.put_profile(by_node.with_failure_domain(FailureDomain::Rack)).unwrap();
     let fills = up_to(90);
-    let obstacle = |slot_bytes| Layout::new(&map, &fills, |_| slot_bytes).legalize(|_| true);
+    let obstacle = |slot_bytes| Layout::new(&map, &fills, |_| slot_bytes).legalize(|_| true).obstacle;
     assert_eq!(obstacle(TB / 10), None);
     let no_room = CannotLeave::NoRoom { bytes: 80 * TB, missing: 368 * TB / 10, full_percent: 90 };
     assert_eq!(obstacle(TB / 5), Some(no_room));

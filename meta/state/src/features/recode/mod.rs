@@ -7,6 +7,7 @@
 //!
 //! This file has the task, and the rule that says which extents it covers. The leader finds the work, in `meta/src/leader/recode`.
 
+mod keep_old;
 mod release;
 pub(crate) mod swap;
 
@@ -19,6 +20,8 @@ use crate::db::tx::Tx;
 use crate::map::tasks::{Job, Progress, Recoding, Task};
 use crate::sites::SiteLayer;
 
+pub(crate) use keep_old::keep_old;
+pub use keep_old::{check_keep_time, due_ms};
 pub use release::{is_sound, obstacle_to_release};
 pub(crate) use release::{record_kept_backups, release_extents};
 pub(crate) use swap::{signed_swaps, swap_extents};
@@ -123,6 +126,9 @@ pub fn check_recode<'a>(state: &'a SiteLayer, order: &wire::Recode) -> Result<(C
 /// Begins the task of an order that has its signatures.
 pub(crate) fn begin_recode(state: &mut SiteLayer, tx: &mut Tx<'_>, order: &wire::Recode) -> Result<()> {
     let (conversion, from) = check_recode(state, order)?;
+    if state.level() >= proto::Level::CORRECTIONS {
+        check_keep_time(order.keep_ms)?;
+    }
     if is_weaker(state.profile(conversion.to)?, from) && !order.may_weaken {
         let sentence = format!(
             "profile {} tolerates fewer failures than {}: add --allow-weaker, and have a second operator approve it",
@@ -236,6 +242,18 @@ pub fn may_end_recode(state: &SiteLayer, task: &Task) -> bool {
 }
 
 impl Conversion {
+    /// Whether operators have approved a code that tolerates fewer failures.
+    pub fn may_weaken(self) -> bool {
+        self.may_weaken
+    }
+
+    /// The order as it applies to extents that several versions share. Operators who approve a weaker code for one bucket have not
+    /// approved it for the copies in other buckets.
+    #[must_use]
+    pub fn for_shared_extents(self) -> Self {
+        Self { may_weaken: self.may_weaken && matches!(self.source, Source::Profile(_)), ..self }
+    }
+
     /// Whether the recoding takes the bytes of this bucket out of this profile.
     pub(crate) fn empties(self, bucket: &wire::BucketRow, profile: ProfileId) -> bool {
         match self.source {

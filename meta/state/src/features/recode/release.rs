@@ -86,8 +86,9 @@ pub fn obstacle_to_release(
     if state.tasks().get(TaskId(release.task)).is_some_and(|task| task.state == wire::TaskState::Paused) {
         return Ok(Some(format!("task {} is paused", release.task)));
     }
-    if state.retention_time_at(now).as_millis() < release.due_ms {
-        let due = Timestamp::from_millis(release.due_ms.saturating_add(state.protection().held_back_ms));
+    let due_ms = super::due_ms(state, release);
+    if state.retention_time_at(now).as_millis() < due_ms {
+        let due = Timestamp::from_millis(due_ms.saturating_add(state.protection().held_back_ms));
         return Ok(Some(format!("the next old shards stay until {due}")));
     }
     match state.upkeep().backup_places.iter().min_by_key(|place| place.oldest_index) {

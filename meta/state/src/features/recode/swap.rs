@@ -11,7 +11,7 @@ use proto::prost::Message;
 use proto::{ErrorCode, ExtentId, GroupId, Identity, Timestamp, wire};
 use wire::outcome::Outcome;
 
-use super::{Conversion, Destination};
+use super::{Conversion, Destination, keep_old};
 use crate::db::error::{Result, invalid, refuse};
 use crate::db::parse::granted_extent;
 use crate::db::tables as t;
@@ -75,9 +75,10 @@ pub(crate) fn swap_extents(
     }
 
     let Job::Recoding(recoding) = &mut task.job else { return Ok(Outcome::Done(true)) };
+    let keep_ms = keep_old::correction(state, task.id.0).map_or(recoding.order.keep_ms, |row| row.keep_ms);
     let release = wire::ReleaseExtents {
         batch: tx.version.0.saturating_sub(state.totals.version_base),
-        due_ms: state.retention_time().as_millis().saturating_add(recoding.order.keep_ms),
+        due_ms: state.retention_time().as_millis().saturating_add(keep_ms),
         task: task.id.0,
         bytes: due.iter().map(|(old, ..)| old.length).sum(),
     };

@@ -11,7 +11,7 @@ pub mod scrub;
 mod task;
 
 use placement::{AdminState, Health, REASON_BYTES_MAX, Slot};
-use proto::{DiskId, GroupId, TaskId, wire};
+use proto::{DiskId, GroupId, Level, TaskId, wire};
 use wire::TaskState;
 use wire::outcome::Outcome;
 
@@ -120,6 +120,17 @@ impl MapLayer {
         if !task.is_active() {
             if wanted == task.state && set.limit_bytes_per_s.is_none() {
                 return Ok(Outcome::Task(task.to_row()));
+            }
+            // The moves that a cancelled task has begun keep its limit, so that limit can still be changed.
+            if let Some(limit) = set.limit_bytes_per_s
+                && wanted == task.state
+                && self.work.moving(task.id) > 0
+                && self.level() >= Level::CORRECTIONS
+            {
+                task.limit_bytes_per_s = limit;
+                let row = task.to_row();
+                self.put_task(tx, task);
+                return Ok(Outcome::Task(row));
             }
             return Err(invalid(format!("{task} has ended ({}): begin a new one", task.state.name())));
         }

@@ -214,6 +214,11 @@ impl Task {
         }
     }
 
+    /// Whether the task is a recoding that waits to release old extents.
+    pub fn keeps_old_extents(&self) -> bool {
+        matches!(&self.job, Job::Recoding(recoding) if recoding.kept_bytes > 0)
+    }
+
     /// Whether the task is running or paused.
     pub fn is_active(&self) -> bool {
         matches!(self.state, TaskState::Running | TaskState::Paused)

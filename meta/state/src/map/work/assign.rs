@@ -289,11 +289,12 @@ fn take_rebuilds(
             return Ok(());
         }
         let group = group_of(state, id)?;
-        let Some((index, _)) = group.slot_on(disk) else { continue };
-        rebuilds.push(wire::RebuildSlot {
-            placement: Some(to_placement_with_kept(state, kv, group)?),
-            slot: index.0.into(),
-        });
+        let Some((index, slot)) = group.slot_on(disk) else { continue };
+        let mut placement = to_placement_with_kept(state, kv, group)?;
+        if let Some(place) = placement.places.get_mut(usize::from(index.0)) {
+            place.task = slot.task.map_or(0, |task| task.0);
+        }
+        rebuilds.push(wire::RebuildSlot { placement: Some(placement), slot: index.0.into() });
     }
     Ok(())
 }

@@ -337,6 +337,7 @@ pub(crate) fn register(node: u32, incarnation: u64) -> wire::RegisterNode {
         rack: format!("r{node}"),
         address: format!("node{node}:7000"),
         disks: vec![disk(0), disk(1)],
+        takes_refusals: false,
     }
 }
 

@@ -34,6 +34,9 @@ impl Journey<'_> {
             }
             self.propose(Action::ReleaseExtents(release))?;
         }
+        let task = self.replica.machine.task_rows().active().find(|task| task.recoding.is_some());
+        let keep = message!(KeepOld { task: task.map_or(0, |task| task.id), keep_ms: 1_000_u64 });
+        self.submit(self.draw().signed(Change::KeepOld(keep)))?;
         Ok(())
     }
 
