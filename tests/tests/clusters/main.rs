@@ -3,6 +3,7 @@
 // Tests fail by panicking, and use real processes, files and clocks.
 #![allow(clippy::expect_used, clippy::panic, clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod advice;
 mod authority;
 mod backups;
 mod bench;

@@ -7,9 +7,10 @@ use super::filter::{Part, tests_in};
 use super::workspace::{REAL, Workspace};
 
 /// Each directory of Python tests, with the modules of the suite `clusters` that run them.
-const DIRECTORIES: [(&str, &[&str]); 3] = [
+const DIRECTORIES: [(&str, &[&str]); 4] = [
     ("tests/portal", &["portal::", "released::"]),
     ("tests/s3", &["s3::", "released::", "rehearsal::"]),
+    ("tests/advice", &["advice::"]),
     ("tests/vault", &["vault::", "encryption::", "released::"]),
 ];
 
