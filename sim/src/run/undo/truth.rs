@@ -71,7 +71,7 @@ pub(super) struct File {
     /// The labels of the honest versions that a bucket with versioning has to keep, by id.
     pub(super) versions: BTreeMap<u64, String>,
     pub(super) damages: Vec<Damage>,
-    /// The intruder has put the file while it did not exist. That destroys nothing.
+    /// The intruder has put the file while it did not exist, or its program has pruned it since. That destroys nothing.
     pub(super) is_planted: bool,
     /// An honest program has changed the file after the intruder.
     pub(super) is_changed_on_top: bool,
@@ -133,6 +133,9 @@ impl Truth {
             let file = self.change_honestly(hand, path);
             file.versions.remove(&id);
             file.wanted = None;
+            // The program has pruned the version below the intruder's, which thus no longer hides anything.
+            file.is_planted |=
+                !ends_file && file.present.as_ref().is_some_and(|it| it.origin == Origin::Intruder);
         } else if ends_file {
             self.damage(hand.key, path, time_ms, true);
         } else if file.damages.is_empty() {
