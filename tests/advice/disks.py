@@ -75,9 +75,12 @@ class Disks(WithDisks):
         shutil.copytree(cluster.dir / "node-1/disk-0", self.home / "copy")
         self.mount(f"--bind {self.home}/copy", bay)
         cluster.start_daemons("node-2")
-        with cluster.problem("DISK_NOT_SERVED"):
-            eventually("the copy is named", lambda: "unmount the disk in disk-1" in cluster.ctl("health", None))
+        eventually("the copy is named", lambda: "is a copy of disk" in cluster.ctl("health", None))
+        with cluster.problem("DISK_NOT_SERVED") as advice:
+            advice.says("mount the right disk in disk-1; then restart the daemon of node 2")
             eventually("the copy is unmounted", lambda: run(f"umount {bay}", None).returncode == 0)
+            cluster.kill("node-2")
+            cluster.start_daemons("node-2")
 
     def test_a_damaging_disk_is_replaced(self):
         cluster = self.cluster

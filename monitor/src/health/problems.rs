@@ -373,7 +373,10 @@ fn advice(disk: &wire::Disk, trouble: DiskTrouble) -> (&'static str, String) {
         DiskTrouble::Index => {
             format!("free space in the data directory of node {}, or repair its drive", disk.node)
         }
-        DiskTrouble::Refused => format!("follow the message, then restart the daemon of node {}", disk.node),
+        DiskTrouble::Refused => format!(
+            "follow the message, or mount the right disk in {}; then restart the daemon of node {}",
+            disk.name, disk.node
+        ),
     };
     ("DISK_NOT_SERVED", next)
 }

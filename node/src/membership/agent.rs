@@ -288,7 +288,8 @@ async fn beat_once<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
     node.disks.close_retired(&reply.retired_disks);
     if reply.map_version != known {
         node.membership.outdated.notify_one();
-    } else if reply.work {
+    } else if reply.work || !node.repair.quarantine.is_empty() {
+        // Only the next list of work shows that the object of a quarantined shard is gone.
         node.repair.work.notify_one();
     }
     report_lost(node).await

@@ -51,6 +51,10 @@ impl Quarantine {
         of_extent.any(|((_, shard), failing)| shard.slot == slot && failing.failures >= FAILURES_MAX)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.all().is_empty()
+    }
+
     /// Forgets a shard that is whole.
     pub(crate) fn made(&self, disk: DiskId, shard: &ShardName) {
         self.all().remove(&(disk, *shard));
