@@ -3978,6 +3978,7 @@ pub struct RegisterNode {
     #[prost(bool, tag = "7")]
     pub takes_refusals: bool,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegisterNodeReply {
     #[prost(bytes = "bytes", tag = "1")]
@@ -7860,7 +7861,7 @@ pub struct PlanRecode {
     #[prost(message, optional, tag = "1")]
     pub order: ::core::option::Option<Recode>,
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PlanRecodeReply {
     /// The bytes of objects to recode. For a large bucket, they are estimated from its first versions.
     #[prost(uint64, tag = "1")]
@@ -7887,20 +7888,21 @@ pub struct PlanRecodeReply {
     /// The expected rate on hard disks.
     #[prost(uint64, tag = "9")]
     pub bytes_per_s: u64,
-    #[prost(message, optional, tag = "10")]
-    pub effects: ::core::option::Option<Effects>,
     /// The bytes of objects that keep their stronger code, since other versions share them. They are not among `bytes`.
-    #[prost(uint64, tag = "11")]
+    #[prost(uint64, tag = "10")]
     pub staying_bytes: u64,
 }
-/// Asks for the effects of `SetProfile` or of `SetBucketProfile`, without making the change.
+/// Asks for the effects of `SetProfile`, `SetBucketProfile` or a recoding, without making the change.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PlanProfile {
-    /// Exactly one of the two is set. Their command ids are empty.
+    /// Exactly one of the three is set. Their command ids are empty.
     #[prost(message, optional, tag = "1")]
     pub set_profile: ::core::option::Option<SetProfile>,
     #[prost(message, optional, tag = "2")]
     pub set_bucket_profile: ::core::option::Option<SetBucketProfile>,
+    /// `PlanRecodeReply` cannot have the effects, since it was released as a type that can be copied.
+    #[prost(message, optional, tag = "3")]
+    pub recode: ::core::option::Option<Recode>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PlanProfileReply {

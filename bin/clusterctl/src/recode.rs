@@ -101,14 +101,17 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         task.clone()
     } else {
         let plan = admin.plan_recode(order.clone()).await?;
-        result.plan = Some(plan_json(&order, &plan));
+        let change = wire::PlanProfile { recode: Some(order.clone()), ..Default::default() };
+        let effects = effects::of_profile_change(&admin, change).await?.and_then(|plan| plan.effects);
+        let effects = effects.as_ref();
+        result.plan = Some(plan_json(&order, &plan, effects));
         if options.dry_run {
-            session.format.print(&result, || plan_text(&order, &plan));
-            effects::check(plan.effects.as_ref())?;
+            session.format.print(&result, || plan_text(&order, &plan, effects));
+            effects::check(effects)?;
             return Ok(ExitCode::SUCCESS);
         }
-        session.say(&plan_text(&order, &plan));
-        effects::check(plan.effects.as_ref())?;
+        session.say(&plan_text(&order, &plan, effects));
+        effects::check(effects)?;
         ensure!(
             order.may_weaken || !plan.is_weaker,
             "{} is the weaker profile: choose another one, or add --allow-weaker",
@@ -170,7 +173,11 @@ fn seconds(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> Option<u64> {
     None
 }
 
-fn plan_json(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> PlanJson {
+fn plan_json(
+    order: &wire::Recode,
+    plan: &wire::PlanRecodeReply,
+    effects: Option<&wire::Effects>,
+) -> PlanJson {
     let [before, after] = [plan.tolerance_before, plan.tolerance_after]
         .map(|it| it.map(|it| ToleranceJson { disks: it.disks, nodes: it.nodes, racks: it.racks }));
     PlanJson {
@@ -185,7 +192,7 @@ fn plan_json(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> PlanJson {
         bytes_per_s: plan.bytes_per_s,
         seconds: seconds(order, plan),
         staying_bytes: plan.staying_bytes,
-        effects: effects::to_json(plan.effects.as_ref()),
+        effects: effects::to_json(effects),
     }
 }
 
@@ -206,7 +213,7 @@ struct PlanJson {
     effects: Option<effects::EffectsJson>,
 }
 
-fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {
+fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply, effects: Option<&wire::Effects>) -> String {
     let [before, after] = [plan.tolerance_before, plan.tolerance_after].map(|it| {
         let wire::Tolerance { disks, nodes, racks } = it.unwrap_or_default();
         tolerance(disks, nodes, racks)
@@ -229,7 +236,7 @@ fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {
         },
     );
     // A leader before 0.5.0 has only the counters of the bucket.
-    let remark = if order.bucket.is_empty() || plan.effects.is_some() {
+    let remark = if order.bucket.is_empty() || effects.is_some() {
         ""
     } else {
         " and its deleted versions, unless they have the new profile"
@@ -255,8 +262,8 @@ fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {
         );
         lines.push(labelled("stays", &text));
     }
-    lines.extend(effects::lines(plan.effects.as_ref(), 10));
-    if plan.effects.is_none() {
+    lines.extend(effects::lines(effects, 10));
+    if effects.is_none() {
         lines.push(labelled("survives", &format!("{before} now; {after} afterwards")));
     }
     if order.keep_ms < RECODE_KEEP_MS {
@@ -270,7 +277,7 @@ fn plan_text(order: &wire::Recode, plan: &wire::PlanRecodeReply) -> String {
             "warning",
             "the new profile has less parity or a smaller failure domain, which needs --allow-weaker and a second operator",
         ));
-    } else if plan.effects.is_none()
+    } else if effects.is_none()
         && plan.tolerance_before.zip(plan.tolerance_after).is_some_and(|(old, new)| new.is_worse_than(old))
     {
         lines.push(labelled(

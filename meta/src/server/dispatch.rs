@@ -161,7 +161,7 @@ impl<E: DaemonEnv> ServerState<E> {
                     recode::plan(state, kv, &plan.order.unwrap_or_default(), &self.fills(state))
                 })
                 .await
-                .map(Reply::PlanRecode),
+                .map(|(plan, _)| Reply::PlanRecode(plan)),
             Call::PlanProfile(change) => self.plan_profile(&change).await.map(Reply::PlanProfile),
             Call::BeginBackup(begin) => self.begin_backup(begin).await.map(Reply::BeginBackup),
             Call::ReadBackup(read) => self.read_backup(&read).await.map(Reply::ReadBackup),

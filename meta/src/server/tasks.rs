@@ -12,6 +12,7 @@ use state::map::tasks::begin::ExistingTask;
 use super::changes::Sender;
 use super::service::{ServerState, failed};
 use crate::leader::deletion;
+use crate::leader::recode;
 use crate::leader::tasks::plan::plan;
 use crate::planning::profiles;
 use crate::planning::whatif::what_if;
@@ -35,7 +36,14 @@ impl<E: DaemonEnv> ServerState<E> {
         &self,
         change: &wire::PlanProfile,
     ) -> Result<wire::PlanProfileReply, Failure> {
-        let mut plan = self.search(|state, _| profiles::plan(state, change, &self.fills(state))).await?;
+        let planning = self.search(|state, kv| match &change.recode {
+            Some(order) => {
+                let (_, effects) = recode::plan(state, kv, order, &self.fills(state))?;
+                Ok(wire::TaskPlan { effects: Some(effects), ..Default::default() })
+            }
+            None => profiles::plan(state, change, &self.fills(state)),
+        });
+        let mut plan = planning.await?;
         plan.limit_bytes_per_s = self.limit(0, 0);
         Ok(wire::PlanProfileReply { plan: Some(plan) })
     }

@@ -76,6 +76,7 @@ async fn move_slots(cluster: &Cluster, admin: &Admin<SimEnv>, begin: wire::Begin
 
 async fn recode(cluster: &Cluster, admin: &Admin<SimEnv>, order: wire::Recode) {
     let plan = admin.plan_recode(order.clone()).await.unwrap();
+    let effects = effects_of(cluster, order.clone()).await;
     admin.request_change(Change::Recode(order)).await.unwrap();
     loop {
         cluster.world.sleep(SECOND).await;
@@ -93,7 +94,7 @@ async fn recode(cluster: &Cluster, admin: &Admin<SimEnv>, order: wire::Recode) {
     .await;
     cluster.world.sleep(3 * SECOND).await;
     assert_near("recoded bytes", plan.bytes, admin.tasks().await.unwrap().tasks.last().unwrap().bytes_done);
-    assert_came_true(admin, "recoding", &plan.effects.unwrap()).await;
+    assert_came_true(admin, "recoding", &effects).await;
 }
 
 fn judge_plans(seed: u64) {
@@ -138,6 +139,11 @@ fn judge_plans(seed: u64) {
         };
         recode(cluster, &admin, wire::Recode { to: "other".into(), ..order }).await;
     });
+}
+
+async fn effects_of(cluster: &Cluster, order: wire::Recode) -> wire::Effects {
+    let change = wire::PlanProfile { recode: Some(order), ..Default::default() };
+    cluster.admin().await.unwrap().plan_profile(change).await.unwrap().effects.unwrap()
 }
 
 #[test]
@@ -198,7 +204,7 @@ fn shared_bytes_keep_the_strongest_code() {
                 .unwrap();
             let plan = admin.plan_recode(order(name)).await.unwrap();
             assert_eq!((plan.bytes, plan.staying_bytes), (2 * SIZE - staying, staying));
-            let mut buckets = plan.effects.unwrap().buckets;
+            let mut buckets = effects_of(cluster, order(name)).await.buckets;
             buckets.retain(|bucket| bucket.involvement() != Involvement::Direct);
             assert!(
                 buckets.len() == sharers && buckets.iter().all(|it| it.bucket == "registry"),

@@ -15,13 +15,14 @@ const KEPT: &str = "proto/src/generated.rs";
 
 /// prost derives `Eq` and `Hash` only for messages without a map or a list of messages. These were released with both traits before
 /// they got such a field, or are a part of such a message.
-const COMPARABLE: [&str; 13] = [
+const COMPARABLE: [&str; 14] = [
     "AcceptChanges",
     "BeginRestore",
     "BeginRestoreReply",
     "PlanRestore",
     "PlanReview",
     "ReadPortal",
+    "RegisterNodeReply",
     "Restore",
     "RestoreProgress",
     "SetLossRules",

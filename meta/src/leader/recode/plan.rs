@@ -23,7 +23,7 @@ pub fn plan(
     kv: &dyn KvRead,
     order: &wire::Recode,
     fills: &Fills,
-) -> Result<wire::PlanRecodeReply> {
+) -> Result<(wire::PlanRecodeReply, wire::Effects)> {
     recode::check_keep_time(order.keep_ms)?;
     let (conversion, from) = recode::check_recode(state, order)?;
     let to = state.profile(conversion.to)?;
@@ -73,8 +73,7 @@ pub fn plan(
         plan.tolerance_before = before.tolerance;
         plan.tolerance_after = after.tolerance;
     }
-    plan.effects = Some(effects);
-    Ok(plan)
+    Ok((plan, effects))
 }
 
 /// The effect on the recoded buckets, and then on those that keep their profiles, since all share the disks.
