@@ -62,8 +62,8 @@ impl Scrape {
     }
 }
 
-/// For each group with data: how many intact shards on running machines its worst stripe can spare, and its bytes. `None`
-/// stands for too few shards. This holds only for codes without local groups.
+/// For each group with data: how many intact shards on running machines its worst stripe can spare, and its bytes of objects.
+/// `None` stands for too few shards. This holds only for codes without local groups.
 pub fn tolerances(cluster: &Cluster, latest: &Metadata) -> BTreeMap<GroupId, (Option<usize>, u64)> {
     let (mut disks, nodes) = (oracle::disks(cluster), cluster.nodes());
     disks
@@ -76,7 +76,10 @@ pub fn tolerances(cluster: &Cluster, latest: &Metadata) -> BTreeMap<GroupId, (Op
         for stripe in 0..latest.stripes(&extent) {
             *left = disks.intact(latest, &extent, StripeIndex(stripe)).len().checked_sub(k).min(*left);
         }
-        *bytes += extent.length;
+        // The old extent of a recoding is kept for backups, and no object has its bytes.
+        if !latest.is_recoded(extent.group.id, extent.id) {
+            *bytes += extent.length;
+        }
     }
     groups
 }

@@ -215,9 +215,12 @@ fn shared_bytes_keep_the_strongest_code() {
         let request = admin.request_change(Change::Recode(order("cheap"))).await.unwrap();
         sim::faults::rescuer(cluster).await.unwrap().admin().sign_change(request.request).await.unwrap();
         world.sleep(60 * SECOND).await;
-        let mut parities =
-            Vec::from_iter(metadata(cluster).committed().iter().map(|extent| extent.group.slots.len()));
-        parities.sort_unstable();
-        assert_eq!(parities, [3, 6, 6], "both old extents, and a new one for the scratch file");
+        // A recoding may cut an extent into several, so the bytes tell more than the number of extents.
+        let extents = metadata(cluster).committed();
+        let bytes_in = |slots: usize| -> u64 {
+            extents.iter().filter(|it| it.group.slots.len() == slots).map(|it| it.length).sum()
+        };
+        assert_eq!(bytes_in(6), 2 * SIZE, "the deed, and the old shards of the scratch file");
+        assert_eq!(bytes_in(3), SIZE, "only the scratch file has the weaker code");
     });
 }

@@ -5,7 +5,7 @@ use placement::{Group, to_placement};
 use proto::prost::Message;
 use proto::wire::change_request::Change;
 use proto::wire::command::Action;
-use proto::{ExtentId, Timestamp, wire};
+use proto::{ExtentId, Level, Timestamp, wire};
 
 use super::Journey;
 use crate::model::draw::disks;
@@ -33,6 +33,10 @@ impl Journey<'_> {
                 self.submit(Action::NoteKeptBackups(message!(NoteKeptBackups { oldest_index: u64::MAX })))?;
             }
             self.propose(Action::ReleaseExtents(release))?;
+        }
+        // A leader keeps a change out of the log until all servers can read it.
+        if self.replica.machine.level() < Level::CORRECTIONS {
+            return Ok(());
         }
         let task = self.replica.machine.task_rows().active().find(|task| task.recoding.is_some());
         let keep = message!(KeepOld { task: task.map_or(0, |task| task.id), keep_ms: 1_000_u64 });
