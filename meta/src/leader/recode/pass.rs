@@ -16,6 +16,8 @@ use super::walk::{Passed, Walk};
 
 /// The steps of a walk that the search for one batch takes.
 const STEPS_MAX: usize = 256;
+/// The smallest disk holds the bytes of at least this many jobs.
+const JOBS_PER_DISK_MIN: u64 = 32;
 
 /// The old extents of one job, and the profile that they get.
 pub(super) struct Batch {
@@ -86,11 +88,7 @@ impl Passes {
         let mut bytes = 0;
         let mut steps = 0;
         let count_max = round.limits.extents_max;
-        // A job runs at full speed, so it gets only the bytes that the limit allows for a second.
-        let bytes_max = match self.limit_bytes_per_s {
-            0 => round.limits.bytes_max,
-            limit => limit.min(round.limits.bytes_max),
-        };
+        let bytes_max = self.job_bytes_max(round);
         while bytes < bytes_max
             && of_other_profile.len() < count_max
             && batch.as_ref().is_none_or(|it| it.extents.len() < count_max)
@@ -118,6 +116,17 @@ impl Passes {
         }
         self.put_back(of_other_profile);
         Ok(batch)
+    }
+
+    fn job_bytes_max<R>(&self, round: &Round<'_, R>) -> u64 {
+        let mut bytes_max = round.limits.bytes_max;
+        // A job runs at full speed, so it gets only the bytes that the limit allows for a second.
+        if self.limit_bytes_per_s > 0 {
+            bytes_max = bytes_max.min(self.limit_bytes_per_s);
+        }
+        // A job writes to one group. A few large jobs would fill small disks unevenly, and leave less room than the plan has promised.
+        let sizes = round.fills.disks.values().map(|space| space.size_bytes / JOBS_PER_DISK_MIN);
+        sizes.filter(|bytes| *bytes > 0).fold(bytes_max, u64::min)
     }
 
     /// Queues the extents of a step. Only the walk knows that extents are shared, so those are judged here already.
