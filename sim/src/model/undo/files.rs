@@ -22,6 +22,9 @@ struct Replay {
     may_return: BTreeSet<u64>,
     /// The objects that the authors had replaced or deleted when others changed the file.
     originals: Vec<(u64, Version)>,
+    /// The same for a change that removes the authors' version and adds a new one at the same instant, as another restore does.
+    /// Nothing tells which came first, so the new version may count as an edit or not.
+    possible_originals: Vec<(u64, Version)>,
     /// Others have added or deleted versions after the first change of the authors.
     has_later_work: bool,
     /// Others have brought a version back. Their restore may have removed a buried version on purpose.
@@ -90,6 +93,8 @@ impl Replay {
         let is_on_top = has_new_top && !has_left;
         if is_damaged && (is_on_top || (is_null_on_top && newest(after) != newest(before))) {
             self.originals.extend(current(&self.versions).map(|(number, it)| (number, it.clone())));
+        } else if is_damaged && has_new_top {
+            self.possible_originals.extend(current(&self.versions).map(|(number, it)| (number, it.clone())));
         }
 
         // A key has one version `null`. A client that replaces or deletes it means whichever version that is.
@@ -284,7 +289,8 @@ impl Bucket<'_> {
                 && wanted.is_none_or(|(_, wanted)| !has_same_bytes(wanted, original))
         };
         let is_edited = !replay.originals.is_empty() && replay.originals.iter().all(|it| is_lost(&it));
-        if restore.undoes_edits && replay.originals.iter().any(|(number, it)| is_found((*number, it))) {
+        let mut originals = replay.originals.iter().chain(&replay.possible_originals);
+        if restore.undoes_edits && originals.any(|(number, it)| is_found((*number, it))) {
             return Ok(());
         }
         ensure!(
