@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::Env;
-use proto::limits::DELETE_KEYS_MAX;
+use proto::limits::{DELETE_KEYS_MAX, NULL_VERSION};
 use proto::prost::Message;
-use proto::{BucketName, ErrorCode, Failure, ObjectKey, TenantName, wire};
+use proto::{BucketName, ErrorCode, Failure, ObjectKey, Request, TenantName, wire};
 
+use crate::doubts::{Effect, Intent};
 use crate::error::{DeleteError, Error, GetError, PutError, SourceError};
 use crate::get::ObjectStream;
 use crate::listing::{ListOptions, Listing, VersionsPage};
@@ -56,6 +57,13 @@ impl<E: Env> Bucket<E> {
     #[must_use]
     pub fn borrowing_from(&self, lender: Arc<dyn Lender>) -> Self {
         Self { lender: Some(lender), ..self.clone() }
+    }
+
+    /// As [`Cluster::remembering_changes`](crate::Cluster::remembering_changes).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn remembering_changes(&self) -> Self {
+        Self { session: Arc::new(self.session.remembering()), ..self.clone() }
     }
 
     /// The name of the bucket.
@@ -267,6 +275,24 @@ impl<E: Env> Bucket<E> {
         version: u64,
         precondition: Precondition,
     ) -> Result<wire::DeleteObjectReply, DeleteError> {
+        let is_unique =
+            matches!(precondition, Precondition::IfVersion(_)) || ![0, NULL_VERSION].contains(&version);
+        let effect = match version {
+            _ if is_unique => Effect::Unique,
+            0 => Effect::Delete,
+            _ => Effect::Setting,
+        };
+        let intent = self.intent(Some(key), effect, ("delete", version, precondition));
+        self.delete_as(intent, key, version, precondition).await
+    }
+
+    pub(crate) async fn delete_as(
+        &self,
+        intent: Intent,
+        key: &ObjectKey,
+        version: u64,
+        precondition: Precondition,
+    ) -> Result<wire::DeleteObjectReply, DeleteError> {
         let session = self.session();
         let call = wire::DeleteObject {
             tenant: self.tenant.to_string(),
@@ -277,7 +303,7 @@ impl<E: Env> Bucket<E> {
             version,
             bypass: self.bypass,
         };
-        Ok(session.ask(call).await?)
+        Ok(self.change(intent, call).await?)
     }
 
     /// Deletes the objects or versions under many keys. Each key has a version as in
@@ -296,9 +322,15 @@ impl<E: Env> Bucket<E> {
         keys: &[(ObjectKey, u64)],
     ) -> Result<Vec<wire::DeleteObjectReply>, DeleteError> {
         let session = self.session();
-        let mut deleted = Vec::new();
-        let mut rest = keys;
-        while !rest.is_empty() {
+        let timeout = session.limit(None);
+        let intent = self.intent(None, Effect::Setting, ("delete-many", keys));
+        // A repeat goes on where its first attempt has stopped.
+        let earlier = session.earlier(&intent, timeout).await?;
+        let mut deleted = earlier.deleted;
+        if let Some(reply) = earlier.reply.and_then(wire::DeleteObjects::reply) {
+            add_results(&mut deleted, reply, keys.len())?;
+        }
+        while let Some(rest @ [_, ..]) = keys.get(deleted.len()..) {
             let mut bytes = 0;
             let fits = |(key, _): &&(ObjectKey, u64)| {
                 bytes += key.as_bytes().len() + DELETE_BYTES_PER_KEY;
@@ -313,11 +345,9 @@ impl<E: Env> Bucket<E> {
                 command_id: session.command_id().to_wire(),
                 versions: some.iter().map(|(_, version)| *version).collect(),
             };
-            let reply = session.ask(call).await?;
-            let done = rest.get(reply.done as usize..).filter(|_| reply.done > 0);
-            rest = done.ok_or_else(|| Error::odd_reply("delete-objects"))?;
-            let results = reply.deleted.into_iter().chain(repeat_with(Default::default));
-            deleted.extend(results.take(reply.done as usize));
+            let intent = intent.at_keys(call.keys.iter().cloned());
+            let reply = session.send_change(intent, call, &mut deleted, timeout).await?;
+            add_results(&mut deleted, reply, keys.len())?;
         }
         Ok(deleted)
     }
@@ -331,6 +361,7 @@ impl<E: Env> Bucket<E> {
         let session = self.session();
         let (tenant, bucket) = (self.tenant.to_string(), self.name.to_string());
         let call = wire::ListVersions { tenant, bucket, ..ask };
+        session.note_read(&call);
         let reply = session.ask(call).await?;
         Ok(VersionsPage {
             versions: reply.versions.into_iter().map(S3Object::parse).collect::<Result<_, _>>()?,
@@ -361,8 +392,9 @@ impl<E: Env> Bucket<E> {
     pub async fn set(&self, set: wire::SetBucket) -> Result<(), Error> {
         let session = self.session();
         let (tenant, bucket) = (self.tenant.to_string(), self.name.to_string());
+        let intent = self.intent(None, Effect::Setting, ("set", set.encode_to_vec()));
         let command_id = session.command_id().to_wire();
-        session.ask(wire::SetBucket { tenant, bucket, command_id, ..set }).await.map(drop)
+        self.change(intent, wire::SetBucket { tenant, bucket, command_id, ..set }).await.map(drop)
     }
 
     /// Replaces the tags of an object, or of a version as in [`get_version`](Self::get_version).
@@ -377,6 +409,7 @@ impl<E: Env> Bucket<E> {
         tags: BTreeMap<String, String>,
     ) -> Result<(), Error> {
         let session = self.session();
+        let intent = self.intent(Some(key), Effect::Setting, ("set-tags", version, &tags));
         let call = wire::SetObjectTags {
             tenant: self.tenant.to_string(),
             bucket: self.name.to_string(),
@@ -385,7 +418,7 @@ impl<E: Env> Bucket<E> {
             version,
             tags: Some(wire::Tags { tags }),
         };
-        session.ask(call).await.map(drop)
+        self.change(intent, call).await.map(drop)
     }
 
     /// Gives an object, or a version as in [`get_version`](Self::get_version), the ACL `public-read` or `private`.
@@ -403,7 +436,9 @@ impl<E: Env> Bucket<E> {
             version,
             is_public,
         };
-        session.ask(call).await.map(drop)
+        self.change(self.intent(Some(key), Effect::Setting, ("set-public", version, is_public)), call)
+            .await
+            .map(drop)
     }
 
     /// Lists the objects of the bucket page by page, in the order of their keys. This method sends no request
@@ -427,6 +462,11 @@ impl<E: Env> Bucket<E> {
         &self.session
     }
 
+    /// Sends a change, with the default time limit.
+    pub(crate) async fn change<R: Request>(&self, intent: Intent, request: R) -> Result<R::Reply, Error> {
+        self.session.change(intent, request, self.session.limit(None)).await
+    }
+
     async fn get_object(
         &self,
         key: &ObjectKey,
@@ -446,4 +486,18 @@ impl<E: Env> Bucket<E> {
         };
         session.look_up(call, session.limit(timeout)).await
     }
+}
+
+/// Adds the results of one step of a call that deletes `keys` keys.
+fn add_results(
+    deleted: &mut Vec<wire::DeleteObjectReply>,
+    reply: wire::DeleteObjectsReply,
+    keys: usize,
+) -> Result<(), Error> {
+    let done = reply.done as usize;
+    if done == 0 || deleted.len() + done > keys {
+        return Err(Error::odd_reply("delete-objects"));
+    }
+    deleted.extend(reply.deleted.into_iter().chain(repeat_with(Default::default)).take(done));
+    Ok(())
 }

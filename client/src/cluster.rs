@@ -80,10 +80,34 @@ impl<E: Env> Cluster<E> {
         self.session.part_ms.store(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    /// Waits until the slow puts that have failed or were dropped have removed their parts, which takes at most ten seconds. A
+    /// Waits until the slow puts that have failed or were dropped have removed their parts, and unanswered changes are withdrawn. That takes about ten seconds at most. A
     /// program calls this before it ends. Otherwise the parts stay for six hours.
     pub async fn settle(&self) {
         self.session.aborts.closed().await;
+    }
+
+    /// A handle for one program, whose changes may be repeated after an error. A repeat takes effect once, and gets the result of
+    /// the first attempt. A change that has failed or was dropped never arrives after a later change of its key through this handle.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn remembering_changes(&self) -> Self {
+        Self { session: Arc::new(self.session.remembering()) }
+    }
+
+    /// The time limit of operations that set none.
+    #[doc(hidden)]
+    pub fn timeout(&self) -> std::time::Duration {
+        self.session.limit(None)
+    }
+
+    /// Sends any request to the metadata service, with this time limit.
+    #[doc(hidden)]
+    pub async fn ask_within<R: proto::Request>(
+        &self,
+        request: R,
+        timeout: std::time::Duration,
+    ) -> Result<R::Reply, Error> {
+        self.session.ask_within(request, self.session.limit(Some(timeout))).await
     }
 
     /// A handle for one tenant. This method sends no request.

@@ -156,7 +156,7 @@ pub enum GetError {
     #[error("{0}")]
     NoSuchBucket(Failure),
     /// The range begins after the end of the object, or ends before its own start.
-    #[error("the range begins at byte {start}, {}: ask for bytes between 0 and {size}", if start > end { "after its own end" } else { "beyond the object" })]
+    #[error("{}", bad_range(*start, *end, *size))]
     BadRange {
         /// First byte of the range.
         start: u64,
@@ -201,6 +201,14 @@ pub enum GetError {
     /// The metadata service refused or did not answer.
     #[error(transparent)]
     Service(Error),
+}
+
+fn bad_range(start: u64, end: u64, size: u64) -> String {
+    if size == 0 && start <= end {
+        return format!("the range begins at byte {start}, but the object is empty: get it without a range");
+    }
+    let place = if start > end { "after its own end" } else { "beyond the object" };
+    format!("the range begins at byte {start}, {place}: ask for bytes between 0 and {size}")
 }
 
 impl GetError {

@@ -9,9 +9,10 @@ use bytes::Bytes;
 use env::rpc::CallError;
 use env::{Clock, Env, Monotonic};
 use proto::limits::NULL_VERSION;
-use proto::{ErrorCode, Failure, InvalidInput, ObjectKey, Version, wire};
+use proto::{ErrorCode, Failure, InvalidInput, ObjectKey, Request, Version, wire};
 
 use crate::bucket::Bucket;
+use crate::doubts::{Effect, commit_of};
 use crate::error::{DeleteError, Error, GetError, PutError, SourceError};
 use crate::get::ObjectStream;
 use crate::object::{Precondition, S3Object};
@@ -166,6 +167,13 @@ impl<E: Env> Bucket<E> {
         version: Version,
         precondition: Precondition,
     ) -> Result<bool, DeleteError> {
+        // A repeat would no longer find the version that its first attempt has deleted.
+        let intent = self.intent(Some(key), Effect::Unique, ("delete-exact", version, precondition));
+        let earlier = self.session().earlier(&intent, self.session().limit(None)).await?;
+        if let Some(reply) = earlier.reply.and_then(wire::DeleteObject::reply) {
+            return Ok(reply.existed);
+        }
+
         let mut attempts = 1..ATTEMPTS_MAX;
         let limit = SharedLimit::new(self.session(), None);
         let describe = |number| limit.named_in(self.describe_within(key, number, Some(limit.left())));
@@ -181,7 +189,7 @@ impl<E: Env> Bucket<E> {
                 }
                 _ => (version.0, precondition),
             };
-            match self.delete_version(key, number, condition).await {
+            match self.delete_as(intent.clone(), key, number, condition).await {
                 Err(DeleteError::PreconditionFailed(_))
                     if condition != precondition && attempts.next().is_some() => {}
                 reply => return Ok(reply?.existed),
@@ -201,16 +209,47 @@ impl<E: Env> Bucket<E> {
         (from, from_key, version): (&Self, &ObjectKey, Option<Version>),
         precondition: Precondition,
     ) -> Result<Version, CopyError> {
+        if let Some(version) =
+            self.share_object(key, (from, from_key, version), precondition, |_| true).await?
+        {
+            return Ok(version);
+        }
+        let stream =
+            from.select(from_key, Selection { version, ..Selection::default() }, GetOptions::default());
+        self.put_again(key, stream.await?, precondition).await
+    }
+
+    /// Like [`copy_object`](Self::copy_object), if the buckets can share the bytes, and `may_share` accepts the source.
+    ///
+    /// # Errors
+    ///
+    /// See [`CopyError`].
+    #[doc(hidden)]
+    pub async fn share_object(
+        &self,
+        key: &ObjectKey,
+        (from, from_key, version): (&Self, &ObjectKey, Option<Version>),
+        precondition: Precondition,
+        may_share: impl Fn(&S3Object) -> bool,
+    ) -> Result<Option<Version>, CopyError> {
+        // A repeat may find another source than its first attempt, or none.
+        let details = ("copy-exact", from.name(), from_key, version, precondition);
+        let intent = self.intent(Some(key), Effect::of_put(precondition), details);
+        let earlier = self.session().earlier(&intent, self.session().limit(None)).await;
+        if let Some(made) = earlier.map_err(crate::put::commit_error)?.reply.as_ref().and_then(commit_of) {
+            return Ok(Some(Version(made.version)));
+        }
+
         let mut source = from.describe_exact(from_key, version).await?;
         let cluster = |bucket: &Self| bucket.session().local.cluster();
         let mut attempts = 1..ATTEMPTS_MAX;
-        while self.tenant() == from.tenant() && cluster(self) == cluster(from) {
+        while self.tenant() == from.tenant() && cluster(self) == cluster(from) && may_share(&source) {
             let mut copy = source.clone();
             copy.facts.lock = None;
             let tags = Some(wire::Tags { tags: source.facts.tags.clone() });
             let expected = Some(wire::SourceExpectation { is_latest: version.is_none(), tags });
-            match self.copy_expecting(key, from, copy, precondition, expected).await {
-                Ok(Some(made)) => return Ok(made.version),
+            match self.copy_as(intent.clone(), key, (from, copy), precondition, expected).await {
+                Ok(Some(made)) => return Ok(Some(made.version)),
                 Ok(None) => break,
                 // The cluster gives one code for the condition on the target and for a source that has changed.
                 Err(Error::Refused(failure)) if failure.code == ErrorCode::PreconditionFailed => {
@@ -224,9 +263,7 @@ impl<E: Env> Bucket<E> {
                 Err(error) => return Err(crate::put::commit_error(error).into()),
             }
         }
-        let stream =
-            from.select(from_key, Selection { version, ..Selection::default() }, GetOptions::default());
-        self.put_again(key, stream.await?, precondition).await
+        Ok(None)
     }
 
     async fn put_again(

@@ -70,6 +70,7 @@ mod bucket;
 mod cluster;
 #[doc(hidden)]
 pub mod copying;
+mod doubts;
 mod error;
 mod exact;
 mod get;
@@ -113,6 +114,8 @@ pub use listing::{ListOptions, Listing, Page, S3ObjectPage, VersionsPage};
 pub use memory::Lender;
 pub use object::{ObjectInfo, ObjectStat, Precondition, Receipt, S3Object, Tolerance};
 pub use options::{GetOptions, Options, PutOptions};
+#[doc(hidden)]
+pub use put::{commit_error, span::Span};
 pub use resumable::{Resumable, Resumed};
 pub use source::Source;
 pub use tenant::Tenant;

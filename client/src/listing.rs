@@ -130,6 +130,7 @@ impl<E: Env> Listing<E> {
     /// As [`next_page`](Self::next_page).
     pub async fn next_s3_page(&mut self) -> Result<Option<S3ObjectPage>, Error> {
         let Some(call) = self.next.clone() else { return Ok(None) };
+        self.session.note_read(&call);
         let reply = self.session.ask(call.clone()).await?;
         let objects = reply.objects.into_iter().map(S3Object::parse).collect::<Result<_, _>>()?;
         let token = reply.next_token;

@@ -78,7 +78,7 @@ pub struct ObjectStat {
 }
 
 /// The condition for a put or a delete.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Precondition {
     /// There is no condition.
     #[default]

@@ -8,6 +8,7 @@ use proto::wire::command::Action;
 use proto::wire::response::Result as Reply;
 use proto::{ClusterId, ErrorCode, Failure, ObjectKey, Statement, calls, wire};
 
+use crate::doubts::Effect;
 use crate::{Admin, Bucket, Error};
 
 impl<E: Env> Bucket<E> {
@@ -32,10 +33,11 @@ impl<E: Env> Bucket<E> {
         retention: Option<wire::Retention>,
         hold: Option<bool>,
     ) -> Result<(), Error> {
+        let intent = self.intent(Some(key), Effect::Setting, ("set-lock", version, retention, hold));
         let ((tenant, bucket, command_id), key) = (self.command(), key.as_bytes().clone());
         let set =
             wire::SetLock { tenant, bucket, key, version, command_id, retention, hold, bypass: self.bypass };
-        self.session().ask(set).await.map(drop)
+        self.change(intent, set).await.map(drop)
     }
 
     /// Enables object lock for good, and changes the settings that are given.
@@ -49,10 +51,10 @@ impl<E: Env> Bucket<E> {
         longest_retention_ms: Option<u64>,
     ) -> Result<(), Error> {
         let (tenant, bucket, command_id) = self.command();
-        self.session()
-            .ask(wire::SetBucketLock { tenant, bucket, command_id, default_retention, longest_retention_ms })
-            .await
-            .map(drop)
+        let intent =
+            self.intent(None, Effect::Setting, ("set-object-lock", default_retention, longest_retention_ms));
+        let set = wire::SetBucketLock { tenant, bucket, command_id, default_retention, longest_retention_ms };
+        self.change(intent, set).await.map(drop)
     }
 
     /// Returns a page of the versions that can be restored, for operators. This method sets the tenant and the bucket in `find`.

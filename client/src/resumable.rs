@@ -79,6 +79,8 @@ impl<E: Env> Bucket<E> {
         if !id.is_of_long_put() {
             return Err(foreign().into());
         }
+        // Otherwise a completion that got no answer could arrive after the upload was found open.
+        self.settle_key(key).await?;
         let mut upload = Resumable {
             bucket: self.clone(),
             key: key.clone(),
@@ -121,6 +123,12 @@ impl<E: Env> Resumable<E> {
     /// The id of the upload.
     pub fn id(&self) -> CommandId {
         self.id
+    }
+
+    /// Makes the [`put`](Self::put) take its memory from `lender`.
+    #[doc(hidden)]
+    pub fn borrow_from(&mut self, lender: std::sync::Arc<dyn crate::Lender>) {
+        self.bucket.lender = Some(lender);
     }
 
     /// The number of stored bytes.

@@ -10,6 +10,7 @@ use env::{Clock, Env, Lock, NetError, Rng};
 use proto::{ClusterId, CommandId, ErrorCode, ExtentId, Failure, GroupId, Request, Timestamp, limits, wire};
 use tokio::sync::watch;
 
+use crate::doubts::Doubts;
 use crate::error::Error;
 use crate::group::{Group, SlotPlace};
 use crate::lanes::Lanes;
@@ -48,6 +49,8 @@ pub(crate) struct Session<E: Env> {
     pub(crate) part_ms: Arc<AtomicU64>,
     /// Each abort that is under way holds a receiver.
     pub(crate) aborts: watch::Sender<()>,
+    /// The changes that have got no answer, if this session remembers them.
+    pub(crate) doubts: Option<Arc<Doubts>>,
     /// Counts the extents, so that the ids under one lease are in the order of their puts. A salvage relies on that.
     extents_begun: Arc<AtomicU64>,
     suspects: Arc<Lock<Suspects>>,
@@ -76,6 +79,7 @@ impl<E: Env> Session<E> {
             extent_stripes_max,
             part_ms: Arc::new(AtomicU64::new(PART_TIME.as_secs() * 1000)),
             aborts: watch::Sender::new(()),
+            doubts: None,
             extents_begun,
             suspects,
             latencies,
@@ -86,6 +90,11 @@ impl<E: Env> Session<E> {
     /// A session that shares all state with this one, and whose calls name this access key.
     pub(crate) fn acting_for(&self, access_key: &str) -> Self {
         Self { leader: self.leader.acting_for(access_key), is_gateway: true, ..self.clone() }
+    }
+
+    /// A session that shares all state with this one, and remembers its own unanswered changes.
+    pub(crate) fn remembering(&self) -> Self {
+        Self { doubts: Some(Arc::default()), ..self.clone() }
     }
 
     /// A session that shares all state with this one, and works for one party of a gateway.
@@ -140,12 +149,20 @@ impl<E: Env> Session<E> {
         Ok((Some(turn), timeout.saturating_sub(waited)))
     }
 
+    /// Notes a request that shows objects to the caller.
+    pub(crate) fn note_read(&self, request: &impl Request) {
+        if let Some(doubts) = &self.doubts {
+            doubts.note_read(request);
+        }
+    }
+
     /// Asks the metadata service for an object.
     pub(crate) async fn look_up(
         &self,
         get: wire::GetObject,
         timeout: Duration,
     ) -> Result<wire::GetObjectReply, Error> {
+        self.note_read(&get);
         if !self.is_gateway {
             return self.ask_within(get, timeout).await;
         }

@@ -7,6 +7,7 @@ use env::Env;
 use proto::{BucketName, ErrorCode, ProfileName, TenantName, wire};
 
 use crate::bucket::Bucket;
+use crate::doubts::{Effect, Intent};
 use crate::error::Error;
 use crate::session::Session;
 
@@ -99,7 +100,9 @@ impl<E: Env> Tenant<E> {
             must_be_new,
             with_lock,
         };
-        let reply = session.ask(call).await?;
+        let intent =
+            Intent::new(&self.name, name, None, Effect::Setting, ("create", profile, must_be_new, with_lock));
+        let reply = session.change(intent, call, session.limit(None)).await?;
         reply.bucket.ok_or_else(|| Error::odd_reply("create-bucket"))
     }
 
@@ -118,7 +121,8 @@ impl<E: Env> Tenant<E> {
                 bucket: name.to_string(),
                 command_id: session.command_id().to_wire(),
             };
-            match session.ask(call).await {
+            let intent = Intent::new(&self.name, name, None, Effect::Setting, "delete-bucket");
+            match session.change(intent, call, session.limit(None)).await {
                 Err(error) if error.code() == Some(ErrorCode::OpenUploads) => {
                     self.bucket(name.clone()).abort_uploads().await?;
                 }

@@ -5,6 +5,7 @@ use env::Env;
 use proto::{CommandId, ErrorCode, ObjectKey, Timestamp, Version, wire};
 
 use crate::bucket::Bucket;
+use crate::doubts::{Effect, Intent};
 use crate::error::{Error, PutError, SourceError};
 use crate::object::{Precondition, Receipt, S3Object, check_metadata};
 use crate::options::PutOptions;
@@ -55,7 +56,7 @@ impl<E: Env> Bucket<E> {
             command_id: id.to_wire(),
             ..create
         };
-        self.session().ask(call).await.map(drop)
+        self.change(self.intent(Some(key), Effect::Setting, ()).without_result(), call).await.map(drop)
     }
 
     /// Puts a part of an upload like [`put_with_facts`](Self::put_with_facts). A part that was sent before
@@ -78,6 +79,28 @@ impl<E: Env> Bucket<E> {
         F: Future<Output = Result<Option<wire::S3Facts>, SourceError>> + Send,
     {
         let options = PutOptions { size_hint, ..PutOptions::default() };
+        self.put_part_with(key, (upload, number), source, options, encryption, facts).await
+    }
+
+    /// Like [`put_part`](Self::put_part), with the size hint and the time limit of `options`.
+    ///
+    /// # Errors
+    ///
+    /// See [`PutError`].
+    #[doc(hidden)]
+    pub async fn put_part_with<S, F>(
+        &self,
+        key: &ObjectKey,
+        (upload, number): (CommandId, u32),
+        source: S,
+        options: PutOptions,
+        encryption: Bytes,
+        facts: F,
+    ) -> Result<Receipt, PutError>
+    where
+        S: Source,
+        F: Future<Output = Result<Option<wire::S3Facts>, SourceError>> + Send,
+    {
         let put = Put::new(self, key, options);
         Ok(put.of_part(upload, number).encrypted(encryption).run(source, None, facts).await?.0)
     }
@@ -106,7 +129,8 @@ impl<E: Env> Bucket<E> {
             precondition: precondition.to_wire(),
             s3: Some(facts),
         };
-        let reply = session.ask(call).await?;
+        // The cluster itself answers a repeated completion as it has answered the first one.
+        let reply = self.change(self.intent(Some(key), Effect::Unique, ()).without_result(), call).await?;
         let object = reply.object.ok_or_else(|| Error::odd_reply("complete-upload"))?;
         Ok(created(&object, reply.s3.unwrap_or_default()))
     }
@@ -125,7 +149,7 @@ impl<E: Env> Bucket<E> {
             upload: upload.to_wire(),
             command_id: session.command_id().to_wire(),
         };
-        session.ask(call).await.map(drop)
+        self.change(self.intent(Some(key), Effect::Unique, ("abort", upload)), call).await.map(drop)
     }
 
     /// Returns a page of the open uploads. This method sets the tenant and the bucket in `ask`.
@@ -196,6 +220,20 @@ impl<E: Env> Bucket<E> {
         precondition: Precondition,
         expected: Option<wire::SourceExpectation>,
     ) -> Result<Option<CreatedVersion>, Error> {
+        let source = (from.name(), &object.info.key, object.info.version);
+        let details = ("copy", source, &object.info.content_type, &object.info.user_metadata, precondition);
+        let intent = self.intent(Some(key), Effect::of_put(precondition), details);
+        self.copy_as(intent, key, (from, object), precondition, expected).await
+    }
+
+    pub(crate) async fn copy_as(
+        &self,
+        intent: Intent,
+        key: &ObjectKey,
+        (from, object): (&Self, S3Object),
+        precondition: Precondition,
+        expected: Option<wire::SourceExpectation>,
+    ) -> Result<Option<CreatedVersion>, Error> {
         let session = self.session();
         let S3Object { info, facts, .. } = object;
         let call = wire::CopyObject {
@@ -212,7 +250,7 @@ impl<E: Env> Bucket<E> {
             s3: Some(facts.clone()),
             expected,
         };
-        let reply = session.ask(call).await?;
+        let reply = self.change(intent, call).await?;
         Ok(reply
             .object
             .map(|object| created(&object, wire::S3Facts { assumes_plain_bucket: false, ..facts })))

@@ -4,7 +4,7 @@ use std::fmt;
 use std::future::Future;
 
 use bytes::Bytes;
-use proto::{Identity, InvalidInput, Role, Serial, Timestamp, wire};
+use proto::{Confinement, Identity, InvalidInput, Role, Serial, Timestamp, wire};
 
 /// The network as this host sees it, under its own certificate.
 ///
@@ -58,6 +58,16 @@ pub trait Net: Clone + Send + Sync + 'static {
     fn certificate_end(&self) -> Option<Timestamp> {
         None
     }
+
+    /// The number of times that this host's certificate was replaced.
+    fn renewals(&self) -> u64 {
+        0
+    }
+
+    /// Looks for a new certificate, because a peer has refused the present one. New connections use it.
+    fn look_for_certificate(&self) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
 }
 
 /// Accepts connections from peers. When the listener is dropped, new connections are refused, and accepted
@@ -88,6 +98,11 @@ pub trait Connection: Clone + Send + Sync + 'static {
 
     /// The time until which the peer's certificate is valid. None where certificates have no end.
     fn peer_certificate_end(&self) -> Option<Timestamp> {
+        None
+    }
+
+    /// The limits in the peer's certificate, if it opens only a part of its tenant.
+    fn peer_confinement(&self) -> Option<&Confinement> {
         None
     }
 

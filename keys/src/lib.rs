@@ -28,6 +28,7 @@
 //! | `sealing_keys::current` | [`CurrentSealingKey`] | seals new values with the one key that the cluster has chosen |
 //! | `tenant_keys` | [`TenantKeychain`] | holds opened tenant keys, and makes and opens object keys |
 //! | [`cipher`] | [`Cipher`](cipher::Cipher) | encrypts and decrypts the bytes of one object |
+//! | [`delivery`] | [`KeyOrder`](delivery::KeyOrder) | brings the keys of a tenant from a gateway to a service of that tenant |
 //! | [`rotation`] | [`Rotation`](rotation::Rotation) | replaces the sealing key, and says when an old one may be removed |
 //! | [`verify`] | [`Verdict`](verify::Verdict) | reads a stored object, and checks that it decrypts to what was uploaded |
 //! | `secret_key` | `SecretKey` | has the bytes of a key of any kind, and the format of sealed values |
@@ -40,6 +41,7 @@
 //! encrypt and a gateway's cache of keys belong to the crate `s3`. `docs/internals/formats.md` specifies the bytes.
 
 pub mod cipher;
+pub mod delivery;
 mod error;
 mod key_id;
 pub mod rotation;
@@ -48,6 +50,7 @@ mod secret_key;
 mod tenant_keys;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "md5")]
 pub mod verify;
 
 pub use error::KeyError;

@@ -13,11 +13,11 @@
 
 use std::fmt;
 
-use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use aws_lc_rs::constant_time::verify_slices_are_equal;
-use aws_lc_rs::hmac;
 use bytes::Bytes;
 use env::Rng;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac;
+use subtle::ConstantTimeEq;
 
 use crate::key_id::KeyId;
 
@@ -53,7 +53,7 @@ impl SecretKey {
     }
 
     pub(crate) fn equals(&self, bytes: &[u8]) -> bool {
-        verify_slices_are_equal(&self.0, bytes).is_ok()
+        self.0[..].ct_eq(bytes).into()
     }
 
     pub(crate) fn id(&self) -> KeyId {
@@ -73,7 +73,7 @@ impl SecretKey {
         Self(derived)
     }
 
-    pub(crate) fn aead(&self) -> LessSafeKey {
+    fn aead(&self) -> LessSafeKey {
         LessSafeKey::new(infallible(UnboundKey::new(&AES_256_GCM, &self.0)))
     }
 
@@ -116,7 +116,7 @@ impl SecretKey {
 
 /// The library refuses to encrypt only if a key or a buffer has a wrong length, which would be a bug here.
 #[track_caller]
-pub(crate) fn infallible<T>(result: Result<T, aws_lc_rs::error::Unspecified>) -> T {
+pub(crate) fn infallible<T, E>(result: Result<T, E>) -> T {
     let Ok(value) = result else { unreachable!("the cryptographic library refuses valid lengths") };
     value
 }

@@ -30,6 +30,8 @@ pub struct TenantKeychain {
 struct OpenedKey {
     id: KeyId,
     key: Result<SecretKey, KeyError>,
+    /// The key belongs to a removed tenant of the same name.
+    is_former: bool,
 }
 
 impl TenantKeychain {
@@ -98,7 +100,7 @@ impl TenantKeychain {
         let keys = self.tenants.entry(tenant.to_owned()).or_default();
         match keys.iter_mut().find(|known| known.id == id) {
             Some(known) => known.key = known.key.clone().or(opened.clone()),
-            None => keys.push(OpenedKey { id, key: opened.clone() }),
+            None => keys.push(OpenedKey { id, key: opened.clone(), is_former: key.is_former }),
         }
         opened.map(drop)
     }
@@ -214,6 +216,7 @@ impl TenantKeychain {
         let wrong = || KeyError::NotAuthentic(KeyId(proto::keys::sealed_by(sealed)));
         let parts_key = self.parts_key(tenant, encryption)?;
         let key = match (&parts_key, customer_key) {
+            (None, _) if cfg!(not(feature = "aws-lc")) => return Err(KeyError::MissingLegacyKey),
             (Some(_), own) => self.open_value(tenant, &object_context(own), sealed)?,
             (None, Some(own)) => own.0.open_legacy(OBJECT, sealed).ok_or_else(wrong)?,
             (None, None) => self.ring.open_legacy(OBJECT, sealed)?.1,
@@ -244,6 +247,36 @@ impl TenantKeychain {
     /// Whether this key of the tenant is open.
     pub fn has_open_key(&self, tenant: &str, id: KeyId) -> bool {
         self.key(tenant, id).is_ok()
+    }
+
+    /// The same keychain with only these keys of the tenant, if it has them. The last one encrypts new objects.
+    #[must_use]
+    pub fn with_only(&self, tenant: &str, ids: &[u64]) -> Self {
+        Self::of_service(tenant, ids.iter().filter_map(|id| self.key(tenant, KeyId(*id)).ok().cloned()))
+    }
+
+    /// The keychain of a service.
+    pub(crate) fn of_service(tenant: &str, keys: impl Iterator<Item = SecretKey>) -> Self {
+        let opened = keys.map(|key| OpenedKey { id: key.id(), key: Ok(key), is_former: false }).collect();
+        Self { tenants: [(tenant.to_owned(), opened)].into(), ..Self::new(SealingKeyRing::empty()) }
+    }
+
+    /// The keys that the services of a tenant may have. The error is that of a key that the ring does not open.
+    pub(crate) fn for_services(&self, tenant: &str) -> Result<Vec<&SecretKey>, KeyError> {
+        let mut keys = Vec::new();
+        let mut unopened = None;
+        for opened in self.tenants.get(tenant).into_iter().flatten().filter(|opened| !opened.is_former) {
+            match &opened.key {
+                Ok(key) => keys.push(key),
+                Err(KeyError::Erased(..)) => {}
+                Err(error) => unopened = Some(error.clone()),
+            }
+        }
+        // One key that no gateway opens must not keep the services from the objects of the others.
+        match unopened {
+            Some(error) if self.newest(tenant).is_err() => Err(error),
+            _ => Ok(keys),
+        }
     }
 
     fn key(&self, tenant: &str, id: KeyId) -> Result<&SecretKey, KeyError> {

@@ -1,9 +1,9 @@
 //! Reading certificates.
 //!
 //! rustls' verifiers alone decide whether a certificate is genuine. This module only reads what they leave to Cadole:
-//! the holder, the serial number, and the end of validity.
+//! the holder and its limits, the serial number, and the end of validity.
 
-use proto::{Identity, InvalidInput, Role, Serial, Timestamp};
+use proto::{Confinement, Identity, InvalidInput, Role, Serial, Timestamp};
 use rustls::pki_types::CertificateDer;
 use x509_cert::der::Decode;
 use x509_cert::ext::pkix::SubjectAltName;
@@ -37,12 +37,19 @@ pub struct Certificate {
     pub not_after: Timestamp,
 }
 
+/// A certificate with its limits. Code that admits its holder has to enforce them, or to refuse a certificate that has any.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Shown {
+    pub(crate) certificate: Certificate,
+    pub(crate) confinement: Option<Confinement>,
+}
+
 /// Reads a certificate.
 ///
 /// # Errors
 ///
 /// When the bytes are not a certificate, or do not name exactly one holder.
-pub(crate) fn read(der: &CertificateDer<'_>) -> Result<Certificate, InvalidInput> {
+pub(crate) fn read(der: &CertificateDer<'_>) -> Result<Shown, InvalidInput> {
     let certificate = x509_cert::Certificate::from_der(der)
         .map_err(|error| InvalidInput::new(format!("it is not an X.509 certificate ({error})")))?;
     let certificate = certificate.tbs_certificate();
@@ -59,12 +66,14 @@ pub(crate) fn read(der: &CertificateDer<'_>) -> Result<Certificate, InvalidInput
         )));
     };
     let validity = certificate.validity();
-    Ok(Certificate {
-        identity: holder.parse()?,
+    let (identity, confinement) = Confinement::parse_holder(holder)?;
+    let certificate = Certificate {
+        identity,
         serial: Serial::new(certificate.serial_number().as_bytes()),
         not_before: timestamp(validity.not_before),
         not_after: timestamp(validity.not_after),
-    })
+    };
+    Ok(Shown { certificate, confinement })
 }
 
 fn timestamp(time: Time) -> Timestamp {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use env::Clock;
-use proto::{Identity, Timestamp};
+use proto::{Confinement, Identity, Timestamp};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
@@ -18,7 +18,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{CipherSuite, InconsistentKeys, RootCertStore, SupportedCipherSuite};
 use serde::{Deserialize, Serialize};
 
-use crate::certificate::{self, Certificate};
+use crate::certificate::{self, Certificate, Shown};
 use crate::clock::OsClock;
 use crate::text;
 
@@ -144,13 +144,42 @@ pub struct Credentials(Arc<Inner>);
 
 struct Inner {
     paths: CredentialPaths,
+    origin: Origin,
     facts: Certificate,
+    confinement: Option<Confinement>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
     roots: Arc<RootCertStore>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Files,
+    /// The paths only name the three texts in errors.
+    Memory,
+}
+
 impl Credentials {
+    /// Checks credentials in PEM that come from elsewhere than files, such as a store of secrets.
+    ///
+    /// # Errors
+    ///
+    /// As [`load`](Self::load).
+    pub fn from_pem(ca: &[u8], certificate: &[u8], key: &[u8]) -> Result<Self, CredentialsError> {
+        let paths = CredentialPaths {
+            ca: "the authority in memory".into(),
+            certificate: "the certificate in memory".into(),
+            key: "the key in memory".into(),
+        };
+        let decode =
+            |bytes, path: &Path| text::decode_pem(bytes).map_err(|error| invalid(path, error.to_string()));
+        let chain = parse_certificates(&decode(certificate, &paths.certificate)?, &paths.certificate)?;
+        let roots = to_roots(parse_certificates(&decode(ca, &paths.ca)?, &paths.ca)?, &paths.ca)?;
+        let key = PrivateKeyDer::from_pem_slice(decode(key, &paths.key)?.as_bytes())
+            .map_err(|error| invalid(&paths.key, format!("it holds no private key ({error})")))?;
+        Self::checked(&paths, Origin::Memory, chain, roots, key, OsClock::new().wall())
+    }
+
     /// Reads and checks the three files. Blocks on the disk.
     ///
     /// # Errors
@@ -167,6 +196,9 @@ impl Credentials {
     /// As [`load`](Self::load), for example while only the certificate or only the key has been replaced;
     /// [`OtherHolder`](CredentialsError::OtherHolder).
     pub(crate) fn renewed(&self, now: Timestamp) -> Result<Option<Self>, CredentialsError> {
+        if self.0.origin == Origin::Memory {
+            return Ok(None);
+        }
         let paths = &self.0.paths;
         let is_same = read_certificates(&paths.certificate)? == self.0.chain
             && read_roots(&paths.ca)?.roots == self.0.roots.roots;
@@ -174,14 +206,20 @@ impl Credentials {
             return Ok(None);
         }
         let found = Self::load_at(paths, now)?;
-        if found.identity() != self.identity() {
-            return Err(CredentialsError::OtherHolder {
-                path: paths.certificate.clone(),
-                found: found.identity().clone(),
-                own: self.identity().clone(),
-            });
-        }
+        self.check_successor(&found)?;
         Ok(Some(found))
+    }
+
+    /// A process keeps its identity when its certificate is replaced.
+    pub(crate) fn check_successor(&self, next: &Self) -> Result<(), CredentialsError> {
+        if next.identity() == self.identity() {
+            return Ok(());
+        }
+        Err(CredentialsError::OtherHolder {
+            path: next.0.paths.certificate.clone(),
+            found: next.identity().clone(),
+            own: self.identity().clone(),
+        })
     }
 
     fn load_at(paths: &CredentialPaths, now: Timestamp) -> Result<Self, CredentialsError> {
@@ -191,12 +229,27 @@ impl Credentials {
             .map_err(|error| {
                 invalid(&paths.key, format!("it holds no private key ({error}); check tls.key"))
             })?;
-        let own = chain.first().ok_or_else(|| invalid(&paths.certificate, "it holds no certificate"))?;
-        let facts = certificate::read(own).map_err(|error| invalid(&paths.certificate, error.to_string()))?;
+        Self::checked(paths, Origin::Files, chain, roots, key, now)
+    }
+
+    fn checked(
+        paths: &CredentialPaths,
+        origin: Origin,
+        chain: Vec<CertificateDer<'static>>,
+        roots: Arc<RootCertStore>,
+        key: PrivateKeyDer<'static>,
+        now: Timestamp,
+    ) -> Result<Self, CredentialsError> {
+        let Shown { certificate: facts, confinement } = read_first(&chain, &paths.certificate)?;
         check_validity(&facts, now, &paths.certificate)?;
         check_chain(&facts, &chain, &roots, now, paths)?;
         check_key(&facts, &chain, &key, paths)?;
-        Ok(Self(Arc::new(Inner { paths: paths.clone(), facts, chain, key, roots })))
+        Ok(Self(Arc::new(Inner { paths: paths.clone(), origin, facts, confinement, chain, key, roots })))
+    }
+
+    /// The limits in the certificate, if it opens only a part of its tenant.
+    pub fn confinement(&self) -> Option<&Confinement> {
+        self.0.confinement.as_ref()
     }
 
     /// The identity of this process.
@@ -244,10 +297,23 @@ impl Certificate {
     ///
     /// When the file cannot be read, or has no certificate of Cadole.
     pub fn open(path: &Path) -> Result<Self, CredentialsError> {
-        let chain = read_certificates(path)?;
-        let own = chain.first().ok_or_else(|| invalid(path, "it holds no certificate"))?;
-        certificate::read(own).map_err(|error| invalid(path, error.to_string()))
+        Ok(Self::open_confined(path)?.0)
     }
+
+    /// Like [`open`](Self::open), and also returns the limits of the certificate.
+    ///
+    /// # Errors
+    ///
+    /// As [`open`](Self::open).
+    pub fn open_confined(path: &Path) -> Result<(Self, Option<Confinement>), CredentialsError> {
+        let Shown { certificate, confinement } = read_first(&read_certificates(path)?, path)?;
+        Ok((certificate, confinement))
+    }
+}
+
+fn read_first(chain: &[CertificateDer<'_>], path: &Path) -> Result<Shown, CredentialsError> {
+    let own = chain.first().ok_or_else(|| invalid(path, "it holds no certificate"))?;
+    certificate::read(own).map_err(|error| invalid(path, error.to_string()))
 }
 
 /// The debug text leaves out the key.
@@ -319,14 +385,25 @@ fn read(path: &Path) -> Result<String, CredentialsError> {
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CredentialsError> {
-    CertificateDer::pem_slice_iter(read(path)?.as_bytes())
+    parse_certificates(&read(path)?, path)
+}
+
+fn parse_certificates(pem: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, CredentialsError> {
+    CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| invalid(path, format!("it is not PEM ({error})")))
 }
 
 pub(crate) fn read_roots(path: &Path) -> Result<Arc<RootCertStore>, CredentialsError> {
+    to_roots(read_certificates(path)?, path)
+}
+
+fn to_roots(
+    certificates: Vec<CertificateDer<'static>>,
+    path: &Path,
+) -> Result<Arc<RootCertStore>, CredentialsError> {
     let mut roots = RootCertStore::empty();
-    for certificate in read_certificates(path)? {
+    for certificate in certificates {
         roots.add(certificate).map_err(|error| invalid(path, error.to_string()))?;
     }
     if roots.is_empty() {

@@ -91,7 +91,7 @@ impl Host {
     /// Starts the host. Must be called within a tokio runtime, to which its tasks then belong.
     ///
     /// From then on, the log warns daily when the certificate ends within 30 days. A certificate that was renewed on
-    /// disk is used within an hour.
+    /// disk is used within an hour, or as soon as the metadata service refuses the old one.
     ///
     /// # Errors
     ///
@@ -120,6 +120,33 @@ impl Host {
         crate::limits::raise_open_files();
         let storage = Storage::new(&options, Some(bytes));
         Ok(Self { storage, ..Self::start(options)? })
+    }
+
+    /// Starts a host for a library in a program of other authors. Its connections and tasks belong to a runtime of its own, so it can
+    /// be started and dropped anywhere. A task that panics is logged, and the process goes on.
+    ///
+    /// # Errors
+    ///
+    /// When no socket can be opened, or no thread can be started.
+    pub fn start_for_library(options: HostOptions) -> Result<Self, StartError> {
+        let runtime = crate::own_runtime::start().map_err(|error| NetError::CannotListen {
+            address: "any address".to_owned(),
+            reason: format!("the threads of the library cannot start: {error}"),
+        })?;
+        let _entered = runtime.enter();
+        let host = Self { spawn: OsSpawn::for_library(), ..Self::start(options)? };
+        host.net.use_own_runtime();
+        Ok(host)
+    }
+
+    /// Replaces the certificate for new connections. Existing connections go on.
+    ///
+    /// # Errors
+    ///
+    /// When the certificate belongs to another holder. Then nothing changes.
+    pub fn replace_certificate(&self, credentials: &Credentials) -> Result<(), CredentialsError> {
+        self.net.credentials().check_successor(credentials)?;
+        self.net.renew(credentials.clone()).map_err(|reason| credentials.unusable(reason))
     }
 
     /// Adapts the host to a library in a program of other authors: a task that panics is logged, and the process goes

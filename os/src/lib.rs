@@ -56,6 +56,8 @@ mod locked;
 mod memory;
 #[cfg(feature = "net")]
 pub mod net;
+#[doc(hidden)]
+pub mod own_runtime;
 #[cfg(feature = "daemon")]
 pub mod power;
 #[cfg(feature = "net")]

@@ -43,7 +43,8 @@ pub(crate) fn verify(
     let attempt = || -> Result<_, Box<dyn Error>> {
         let chain: Vec<_> = signature.certificates.iter().map(|der| CertificateDer::from(&der[..])).collect();
         let (own, intermediates) = chain.split_first().ok_or("it has no certificate")?;
-        let facts = certificate::read(own)?;
+        // A signature says who has signed. What the signer may do is for the caller to decide.
+        let facts = certificate::read(own)?.certificate;
         if signature.holder != Some(wire::Holder::new(&facts.identity, &facts.serial))
             || signature.certificate_end_ms != facts.not_after.as_millis()
         {

@@ -25,6 +25,8 @@ const SHUTDOWN_PANIC: &str = "A Tokio 1.x context was found, but it is being shu
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsSpawn {
     survives_panics: bool,
+    /// The runtime of a host that serves a library.
+    has_own_runtime: bool,
 }
 
 impl OsSpawn {
@@ -35,7 +37,12 @@ impl OsSpawn {
 
     /// As [`new`](Self::new), for a library in a program of other authors: a panic ends only the task.
     pub fn surviving_panics() -> Self {
-        Self { survives_panics: true }
+        Self { survives_panics: true, has_own_runtime: false }
+    }
+
+    #[cfg(feature = "net")]
+    pub(crate) fn for_library() -> Self {
+        Self { survives_panics: true, has_own_runtime: true }
     }
 }
 
@@ -51,7 +58,11 @@ impl Spawn for OsSpawn {
     {
         let on_panic = if self.survives_panics { tell } else { end };
         // Each request has tasks, and an enabled span costs time at each poll.
-        OsTask(tokio::spawn(guarded(name, work, on_panic).instrument(tracing::debug_span!("task", name))))
+        let task = guarded(name, work, on_panic).instrument(tracing::debug_span!("task", name));
+        match crate::own_runtime::handle() {
+            Some(runtime) if self.has_own_runtime => OsTask(runtime.spawn(task)),
+            _ => OsTask(tokio::spawn(task)),
+        }
     }
 
     fn compute<T>(&self, work: impl FnOnce() -> T) -> T {

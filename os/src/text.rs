@@ -27,9 +27,13 @@ pub fn read(path: &Path) -> io::Result<String> {
 ///
 /// As [`read`]. A file that is not text is an error only if it has no PEM block.
 pub fn read_pem(path: &Path) -> io::Result<String> {
-    let bytes = std::fs::read(path)?;
-    let text = decode(&bytes).or_else(|error| {
-        let text = String::from_utf8_lossy(&bytes);
+    decode_pem(&std::fs::read(path)?)
+}
+
+/// Like [`read_pem`], for the bytes of such a file.
+pub(crate) fn decode_pem(bytes: &[u8]) -> io::Result<String> {
+    let text = decode(bytes).or_else(|error| {
+        let text = String::from_utf8_lossy(bytes);
         if text.contains("-----BEGIN ") { Ok(text.into_owned()) } else { Err(error) }
     });
     Ok(with_newlines(text?))

@@ -200,6 +200,8 @@ with_commands!({
 
     GetTenantKeys -> GetTenantKeysReply, "get-tenant-keys", Meta, nobody, [Gateway, Operator];
     ReportSealingKeys -> ReportSealingKeysReply, "report-sealing-keys", Meta, nobody, [Gateway];
+    FetchKeys -> FetchKeysReply, "fetch-keys", Meta, tenant, [Writer, Tenant];
+    RelayKeys -> RelayKeysReply, "relay-keys", Meta, nobody, [Gateway];
     ListTenantKeys -> ListTenantKeysReply, "list-tenant-keys", Meta, nobody, [Operator];
     ListSecrets -> ListSecretsReply, "list-secrets", Meta, nobody, [Operator];
     CountEncrypted -> CountEncryptedReply, "count-encrypted", Meta, nobody, [Operator];

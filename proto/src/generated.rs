@@ -623,6 +623,9 @@ pub struct ReportSealingKeys {
     /// The gateway's setting `public`, so that listings can show it.
     #[prost(string, repeated, tag = "4")]
     pub public_buckets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The gateway answers the requests of services for keys.
+    #[prost(bool, tag = "5")]
+    pub delivers_keys: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportSealingKeysReply {
@@ -631,6 +634,9 @@ pub struct ReportSealingKeysReply {
     /// Changes when a tenant's keys are added or erased, so that gateways drop those that they remember.
     #[prost(fixed64, tag = "2")]
     pub keys_version: u64,
+    /// Services wait for keys, so the gateway calls `RelayKeys`.
+    #[prost(bool, tag = "3")]
+    pub has_requests: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayKeys {
@@ -2891,6 +2897,21 @@ pub struct Member {
     #[prost(bool, tag = "3")]
     pub voter: bool,
 }
+/// From level 5 on. Ends the doubt about a command that got no answer: it has been carried out, or it never will be.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Withdraw {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// The id of that command.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub command: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WithdrawReply {
+    /// The command has had its effect. A retry of it gets its reply.
+    #[prost(bool, tag = "1")]
+    pub was_carried_out: bool,
+}
 /// Asks for a write lease (a "grant"): the groups to which the caller may write `bytes_hint` bytes. Changes nothing.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpenPut {
@@ -3826,7 +3847,7 @@ pub struct Bucket {
     pub expiry: ::prost::alloc::vec::Vec<ExpiryRule>,
     #[prost(message, repeated, tag = "14")]
     pub cors: ::prost::alloc::vec::Vec<CorsRule>,
-    /// Default encryption: gateways encrypt objects whose requests specify no encryption.
+    /// Default encryption: gateways and the library encrypt objects whose requests specify no encryption.
     #[prost(bool, tag = "15")]
     pub encrypts: bool,
     #[prost(message, optional, tag = "16")]
@@ -8544,7 +8565,7 @@ pub struct Command {
     pub following: ::prost::alloc::vec::Vec<Command>,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 156, 157, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 158, 159, 160, 161, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 170, 171, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 156, 157, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 158, 159, 160, 161, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 170, 171, 172, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -8696,6 +8717,8 @@ pub mod command {
         ReturnVersions(super::ReturnVersions),
         #[prost(message, tag = "171")]
         ClearDisk(super::ClearDisk),
+        #[prost(message, tag = "172")]
+        Withdraw(super::Withdraw),
         #[prost(message, tag = "67")]
         StagePiece(super::StagePiece),
         #[prost(message, tag = "68")]
@@ -8908,7 +8931,7 @@ pub struct NoteScrub {
 pub struct Outcome {
     #[prost(
         oneof = "outcome::Outcome",
-        tags = "1, 2, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24"
+        tags = "1, 2, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
     )]
     pub outcome: ::core::option::Option<outcome::Outcome>,
 }
@@ -8949,6 +8972,8 @@ pub mod outcome {
         PortalAct(super::PortalActReply),
         #[prost(message, tag = "24")]
         ManagePortal(super::ManagePortalReply),
+        #[prost(message, tag = "25")]
+        Withdraw(super::WithdrawReply),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9639,6 +9664,75 @@ pub mod backup_frame {
         End(::prost::bytes::Bytes),
     }
 }
+/// A service asks for the keys of its tenant.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyRequest {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// An X25519 key that the service has made for this request. It also names the request.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub public_key: ::prost::bytes::Bytes,
+    /// The tenant gets its first key if it has none.
+    #[prost(bool, tag = "3")]
+    pub is_for_writing: bool,
+    /// By the service, of the other fields.
+    #[prost(message, optional, tag = "4")]
+    pub signature: ::core::option::Option<Signature>,
+}
+/// A gateway answers a `KeyRequest`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyAnswer {
+    /// Those of the request.
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub request_key: ::prost::bytes::Bytes,
+    /// An X25519 key that the gateway has made for this answer.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub public_key: ::prost::bytes::Bytes,
+    /// The keys of the tenant, sealed with the secret that the two X25519 keys share. Empty after a failure.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub sealed_keys: ::prost::bytes::Bytes,
+    /// Why the gateway cannot give the keys.
+    #[prost(string, tag = "5")]
+    pub failure: ::prost::alloc::string::String,
+    /// By the gateway, of the other fields.
+    #[prost(message, optional, tag = "6")]
+    pub signature: ::core::option::Option<Signature>,
+}
+/// Returns the ids of a tenant's keys, and the answer to a request once it is there. The service repeats the call until then.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchKeys {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// Absent if the service only checks the keys that it has.
+    #[prost(message, optional, tag = "2")]
+    pub request: ::core::option::Option<KeyRequest>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchKeysReply {
+    /// The last key encrypts new objects. Former keys are left out.
+    #[prost(fixed64, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<u64>,
+    #[prost(fixed64, repeated, tag = "2")]
+    pub erased: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, optional, tag = "3")]
+    pub answer: ::core::option::Option<KeyAnswer>,
+    /// A gateway that answers requests has reported to this leader lately.
+    #[prost(bool, tag = "4")]
+    pub has_gateway: bool,
+}
+/// Takes a gateway's answer. Without one, it returns the requests that wait for a gateway.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RelayKeys {
+    #[prost(message, optional, tag = "1")]
+    pub answer: ::core::option::Option<KeyAnswer>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RelayKeysReply {
+    #[prost(message, repeated, tag = "1")]
+    pub requests: ::prost::alloc::vec::Vec<KeyRequest>,
+}
 /// Simulates adding the new nodes, without data, and then all the failures at once. Changes nothing.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WhatIf {
@@ -9769,7 +9863,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 281, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 280, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 281, 282, 283, 284, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 280, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -9895,6 +9989,12 @@ pub mod request {
         SetNodeLimits(super::SetNodeLimits),
         #[prost(message, tag = "281")]
         ClearDisk(super::ClearDisk),
+        #[prost(message, tag = "282")]
+        Withdraw(super::Withdraw),
+        #[prost(message, tag = "283")]
+        FetchKeys(super::FetchKeys),
+        #[prost(message, tag = "284")]
+        RelayKeys(super::RelayKeys),
         #[prost(message, tag = "95")]
         GetUpgrade(super::GetUpgrade),
         #[prost(message, tag = "96")]
@@ -10082,7 +10182,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 281, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 280, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 281, 282, 283, 284, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 280, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -10206,6 +10306,12 @@ pub mod response {
         SetNodeLimits(super::SetNodeLimitsReply),
         #[prost(message, tag = "281")]
         ClearDisk(super::ClearDiskReply),
+        #[prost(message, tag = "282")]
+        Withdraw(super::WithdrawReply),
+        #[prost(message, tag = "283")]
+        FetchKeys(super::FetchKeysReply),
+        #[prost(message, tag = "284")]
+        RelayKeys(super::RelayKeysReply),
         #[prost(message, tag = "95")]
         GetUpgrade(super::GetUpgradeReply),
         #[prost(message, tag = "96")]

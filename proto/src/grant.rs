@@ -5,13 +5,14 @@
 //! message   "r" or "w" | end u64 | extent, or time of the extents, u128 | holder
 //! ```
 //!
-//! Numbers are little endian, and times are milliseconds of cluster time. Metadata servers and nodes have the key.
+//! Numbers are little endian, and times are milliseconds of cluster time. Metadata servers and nodes have the key. For a
+//! confined certificate, the key is the HMAC of "c" and the text of its confinement.
 
 use bytes::Bytes;
 use ring::hmac;
 
 use crate::limits::GRANT_MS;
-use crate::{ErrorCode, ExtentId, Failure, Identity, Timestamp};
+use crate::{Confinement, ErrorCode, ExtentId, Failure, Identity, Timestamp};
 
 /// The shards that a grant is for.
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +31,12 @@ impl GrantKey {
     /// From the bytes in the replicated state.
     pub fn new(key: &[u8]) -> Self {
         Self(hmac::Key::new(hmac::HMAC_SHA256, key))
+    }
+
+    /// The key for certificates with this confinement. Their grants fit no other certificate of the tenant, and the reverse.
+    #[must_use]
+    pub fn confined_to(&self, confinement: &Confinement) -> Self {
+        Self::new(hmac::sign(&self.0, format!("c{}", confinement.query()).as_bytes()).as_ref())
     }
 
     /// Makes a grant that is valid for an hour from `now`.
@@ -103,6 +110,7 @@ mod tests {
             key.check(&grant, &dijon, Scope::Write(Timestamp::ZERO), now),
             key.check(&grant, &dijon, Scope::Read(ExtentId(1000)), now),
             GrantKey::new(b"other").check(&grant, &dijon, write, now),
+            key.confined_to(&Confinement::parse("rights=write").unwrap()).check(&grant, &dijon, write, now),
         ] {
             assert_eq!(refused.unwrap_err().code, ErrorCode::Forbidden);
         }

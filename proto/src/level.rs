@@ -88,6 +88,8 @@ impl Level {
     pub const EXACT_RECOVERIES: Self = Self(5);
     /// The first level at which operators correct the time of old shards and the limit of a cancelled task, and clear warnings of disks.
     pub const CORRECTIONS: Self = Self(5);
+    /// The first level at which clients withdraw unanswered commands, and services put no plain object into a bucket that encrypts.
+    pub const SERVICES: Self = Self(5);
     /// The newest level that this software knows.
     pub const NEWEST: Self = Self(5);
 

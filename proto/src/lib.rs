@@ -11,6 +11,7 @@ pub mod calls;
 mod change;
 pub mod checksum;
 pub mod commands;
+mod confinement;
 #[cfg(feature = "crypto")]
 pub mod digest;
 pub mod effects;
@@ -47,6 +48,7 @@ pub mod units;
 
 pub use address::check_address;
 pub use calls::Request;
+pub use confinement::Confinement;
 pub use error::{Detail, ErrorCode, Failure, InvalidInput, Remedy};
 pub use hint::ObjectHint;
 pub use id::{

@@ -92,6 +92,11 @@ impl wire::Holder {
         Self { identity: identity.to_string(), serial: serial.to_wire() }
     }
 
+    /// Whether the holder is a service of a tenant.
+    pub fn is_service(&self) -> bool {
+        self.identity.starts_with("tenant/") || self.identity.starts_with("writer/")
+    }
+
     /// Whether the holder is an operator.
     pub fn is_operator(&self) -> bool {
         matches!(self.identity.parse(), Ok(Identity::Operator(_)))

@@ -54,6 +54,12 @@ impl fmt::Debug for Timestamp {
     }
 }
 
+impl From<Timestamp> for std::time::SystemTime {
+    fn from(time: Timestamp) -> Self {
+        std::time::UNIX_EPOCH + Duration::from_millis(time.as_millis())
+    }
+}
+
 /// RFC 3339 in UTC, to the second. Civil date from days: Howard Hinnant, "chrono-Compatible
 /// Low-Level Date Algorithms", `civil_from_days`.
 impl fmt::Display for Timestamp {

@@ -9,13 +9,15 @@ use env::{Clock, Env, Monotonic, Rng};
 use keys::{KeyError, KeyId, SealingKeyRing, TenantKeychain};
 use proto::TenantName;
 use proto::limits::KEY_REPORT_MS;
-use proto::wire::ReportSealingKeys;
-use tracing::debug;
+use proto::wire::{RelayKeys, ReportSealingKeys};
+use tracing::{debug, warn};
 
 use crate::access::{Caller, Gateway};
 
 /// A gateway uses a cached tenant key at most this long after it has asked for the key. This bounds the delay of an erasure.
 pub const TENANT_KEY_TTL: Duration = Duration::from_secs(10);
+/// The longest time between two reports in which a gateway answers services. The leader still counts the gateway as running then.
+const DELIVERY_TIME_MAX: Duration = Duration::from_millis(KEY_REPORT_MS);
 /// The most tenants in the cache.
 const TENANTS_MAX: usize = 10_000;
 
@@ -108,7 +110,13 @@ impl<E: Env> Gateway<E> {
                 self.settings().public.iter().map(|(bucket, tenant)| format!("{tenant}/{bucket}")).collect();
             match self
                 .cluster()
-                .ask(ReportSealingKeys { instance, keys: ids.clone(), retired_legacy_keys, public_buckets })
+                .ask(ReportSealingKeys {
+                    instance,
+                    keys: ids.clone(),
+                    retired_legacy_keys,
+                    public_buckets,
+                    delivers_keys: true,
+                })
                 .await
             {
                 Ok(reply) => {
@@ -117,6 +125,13 @@ impl<E: Env> Gateway<E> {
                     if known.replace((current, reply.keys_version)) != known {
                         self.key_cache().write().tenants.clear();
                     }
+                    if reply.has_requests {
+                        // The reports must go on, however many services wait.
+                        let delivery = clock.timeout(DELIVERY_TIME_MAX, Box::pin(self.deliver_keys())).await;
+                        if let Ok(Err(error)) = delivery {
+                            debug!(%error, "services have not got their keys");
+                        }
+                    }
                 }
                 Err(error) => debug!(%error, "the sealing keys were not reported"),
             }
@@ -124,6 +139,19 @@ impl<E: Env> Gateway<E> {
             self.key_cache().write().tenants.retain(|_, (since, _)| now.since(*since) < TENANT_KEY_TTL);
             clock.sleep(Duration::from_millis(KEY_REPORT_MS)).await;
         }
+    }
+
+    /// Answers the requests of services for the keys of their tenants.
+    async fn deliver_keys(&self) -> Result<(), client::Error> {
+        let cluster = self.cluster();
+        for request in cluster.ask(RelayKeys::default()).await?.requests {
+            let answer = keys::delivery::answer(cluster, self.ring(), &request).await?;
+            if !answer.failure.is_empty() {
+                warn!(tenant = request.tenant, reason = answer.failure, "a service gets no keys");
+            }
+            cluster.ask(RelayKeys { answer: Some(answer) }).await?;
+        }
+        Ok(())
     }
 
     fn cached_keys(&self, tenant: &TenantName) -> Option<Arc<TenantKeychain>> {

@@ -179,7 +179,17 @@ pub fn issue(ca: &Path, identity: &str) -> CredentialPaths {
 pub fn issue_from(ca: &Path, identity: &str, start: SystemTime, validity: Duration) -> CredentialPaths {
     let identity: Identity = identity.parse().expect("an identity");
     let authority = Authority::open(ca).expect("an authority");
-    let issued = authority.issue_at(&identity, start, validity).expect("a certificate");
+    write(ca, &authority.issue_at(&identity, start, validity).expect("a certificate"))
+}
+
+/// Issues a certificate of the tenant `demo` with these limits.
+pub fn issue_confined(ca: &Path, limits: &proto::Confinement) -> CredentialPaths {
+    let identity: Identity = "tenant/demo".parse().expect("an identity");
+    let authority = Authority::open(ca).expect("an authority");
+    write(ca, &authority.issue_confined(&identity, limits, DAY).expect("a certificate"))
+}
+
+fn write(ca: &Path, issued: &os::ca::Issued) -> CredentialPaths {
     // Each certificate gets its own directory. Two calls in the same directory would both create the CA's certificate.
     static NUMBERS: AtomicU64 = AtomicU64::new(0);
     let number = NUMBERS.fetch_add(1, Ordering::Relaxed);

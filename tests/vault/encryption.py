@@ -3,6 +3,7 @@
 import concurrent.futures
 import contextlib
 import os
+import pathlib
 import shutil
 import threading
 
@@ -14,6 +15,8 @@ BACKUP = "backups --key-file backup.key"
 DRILL = f"meta drill {BACKUP} --scratch ."
 OFFLINE = "offline salvage node-1/disk-0 node-1/disk-1 node-1/disk-2 --to saved"
 NOT_FOUND = 3
+# The exit status of grep.
+NO_MATCH = 1
 
 
 def setUpModule():
@@ -314,3 +317,41 @@ class Recovery(WithKeys):
         main.ctl(f"{OFFLINE} --tenant-keys tenant.keys --prefix renewed")
         for key in ["plan", "plan-full", "plan-parts", "renewed"]:
             self.assert_saved(f"files/{key}", before[key])
+
+
+class Services(WithKeys):
+    def test_objects_of_the_library_come_back(self):
+        main, second = self.main, self.second
+        self.set_up_vault()
+        main.start_gateway(self.sealing_key)
+        main.ctl(f"s3 encryption require {TENANT} --yes")
+        tenant, _ = self.new_tenant()
+        tenant.s3.create_bucket(Bucket="examples")
+        self.back_up()
+        # The first example makes a put under the key `large`, and the second an upload under the name of its file.
+        body = b"the salary of the mayor " * 50_000
+        for name in ["letter", "other"]:
+            (main.dir / name).write_bytes(body)
+        main.grant("tenant", TENANT, "service", limits="--bucket examples --prefix l --preset backup")
+        service = f"env CADOLE_CONFIG=service.toml {pathlib.Path(shutil.which('clusterctl')).parent}/examples"
+        main.run(f"{service}/large_file letter")
+        main.run(f"{service}/backup letter")
+        self.assertIn("limited to", main.run(f"{service}/backup other", FAILED).stderr)
+        tenant.aws(f"s3 cp --recursive s3://examples {self.home}/read")
+        for key in ["large", "letter"]:
+            self.assertTrue((self.home / "read" / key).read_bytes() == body, key)
+        main.run("grep --recursive --files-with-matches salary meta-1 node-1", NO_MATCH)
+
+        second.pull()
+        self.assertEqual(second.json(f"vault drill --sealing-key {self.sealing_key}")["decrypted"], 2)
+        main.kill()
+        shutil.rmtree(main.dir / "meta-1/data")
+        main.ctl(f"{OFFLINE} --backup {BACKUP} --scratch .")
+        main.start_daemons("node-1")
+        main.ctl(f"meta restore {BACKUP} --server meta-1/meta.toml --yes")
+        main.restart()
+        main.start_gateway(None)
+        main.retry("salvage --yes")
+        for key in ["large", "letter"]:
+            self.assert_saved(f"examples/{key}", body)
+            self.assertTrue(read(tenant, key, "examples") == body, key)

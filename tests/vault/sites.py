@@ -117,12 +117,12 @@ class Site:
         if self.dir.exists():
             shutil.rmtree(self.dir)
 
-    def grant(self, role, name, file, to=None, address=None):
+    def grant(self, role, name, file, to=None, address=None, limits=""):
         """Gives the site `to` a certificate of this site, and the configuration `file`.toml for it."""
         out = (to or self).dir / file
         shutil.rmtree(out, ignore_errors=True)
         address = address or f"{self.host}:{META}"
-        self.run(f"cadoled ca issue --role {role} --id {name} --out {out}")
+        self.run(f"cadoled ca issue --role {role} --id {name} --out {out} {limits}")
         tls = f'[tls]\nca = "{out}/ca.crt"\ncertificate = "{out}/{role}-{name}.crt"\nkey = "{out}/{role}-{name}.key"\n'
         out.with_suffix(".toml").write_text(f'metas = ["{address}"]\ntenant = "{TENANT}"\n{tls}')
 

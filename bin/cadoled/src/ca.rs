@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use daemon::config::Log;
 use daemon::logging::init_log;
@@ -13,7 +13,9 @@ use daemon::runtime;
 use daemon::signals::Signals;
 use env::Clock;
 use os::ca::{Authority, Token};
-use proto::{Identity, InvalidInput, NodeId, Timestamp, check_address};
+use proto::wire::Right;
+use proto::{BucketName, Confinement, Identity, InvalidInput, NodeId, Timestamp, check_address};
+use s3::access_keys::Preset;
 
 use crate::config::Config;
 
@@ -85,6 +87,63 @@ pub struct Issue {
     /// Days until the certificate expires.
     #[arg(long, default_value_t = CERTIFICATE_DAYS, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
+    #[command(flatten)]
+    limits: Limits,
+}
+
+/// The limits of a service's certificate. They are those of `clusterctl s3 key add`.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Limits, for the roles tenant and writer")]
+struct Limits {
+    /// Limit the certificate to this bucket.
+    #[arg(long)]
+    bucket: Option<BucketName>,
+    /// Limit the certificate to objects whose keys begin with this prefix.
+    #[arg(long, requires = "bucket")]
+    prefix: Option<String>,
+    /// Limit the certificate to these permissions. The default is full.
+    #[arg(long, value_enum)]
+    preset: Option<PresetName>,
+    /// Also let the certificate set retentions and legal holds, as the preset full does.
+    #[arg(long, requires = "preset")]
+    lock: bool,
+    /// Also let the certificate delete versions that have no lock, as the preset full can.
+    #[arg(long, requires = "preset")]
+    delete_versions: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum PresetName {
+    /// Everything that the role allows, including the settings of buckets.
+    Full,
+    /// Read, write, delete and list.
+    Backup,
+    /// Read and list.
+    Read,
+}
+
+impl Limits {
+    /// `None` for a certificate that has all rights of its role.
+    fn confinement(&self) -> anyhow::Result<Option<Confinement>> {
+        let preset = match self.preset {
+            None | Some(PresetName::Full) if self.bucket.is_none() => return Ok(None),
+            None | Some(PresetName::Full) => Preset::Full,
+            Some(PresetName::Backup) => Preset::Backup,
+            Some(PresetName::Read) => Preset::Read,
+        };
+        let mut grant = preset.grant(self.bucket.as_ref(), self.prefix.as_deref().unwrap_or_default());
+        if self.lock {
+            grant.push_rights(Right::Lock);
+        }
+        if self.delete_versions {
+            ensure!(
+                grant.rights().any(|right| right == Right::Delete),
+                "--delete-versions needs a preset that deletes: backup"
+            );
+            grant.push_rights(Right::DeleteVersions);
+        }
+        Ok(Some(Confinement::of_grant(&grant)?))
+    }
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -132,10 +191,13 @@ pub fn run(command: &Command) -> anyhow::Result<String> {
             ))
         }
         Command::List { dir } => {
-            let line = |issued: os::Certificate| {
-                format!("\n{}  {}  {}", issued.serial, issued.not_after, issued.identity)
-            };
-            let lines: String = Authority::open(dir)?.issued()?.into_iter().map(line).collect();
+            let mut lines = String::new();
+            for (issued, confinement) in Authority::open(dir)?.issued_with_limits()? {
+                lines += &format!("\n{}  {}  {}", issued.serial, issued.not_after, issued.identity);
+                if let Some(confinement) = confinement {
+                    lines += &format!(", limited to {confinement}");
+                }
+            }
             Ok(format!("{:32}  {:20}  holder{lines}", "serial", "ends"))
         }
         Command::Token { dir, node, address, days } => {
@@ -146,38 +208,58 @@ pub fn run(command: &Command) -> anyhow::Result<String> {
             serve(Authority::open(dir)?.renewing_readers(renew_reader.clone()), listen)
                 .map(|()| String::new())
         }
-        Command::Issue(issue) => {
-            let identity = issue.identity()?;
-            let authority = Authority::open(&issue.dir)?;
-            // The file that is replaced counts too, since an authority may have kept no copy of it.
-            let replaced = os::Certificate::open(&os::CredentialPaths::of(&issue.out, &identity).certificate);
-            let earlier = authority.issued().unwrap_or_default().into_iter().chain(replaced);
-            let paths = issue_into(&authority, &identity, issue.days, &issue.out)?;
-            let warning =
-                still_valid(earlier, &identity, &paths.certificate, os::clock::OsClock::new().wall());
-            Ok(format!("created {} and {}{warning}", paths.certificate.display(), paths.key.display()))
-        }
+        Command::Issue(issue) => issue.run(),
     }
 }
 
-/// The lines about the earlier certificates of a holder that have not expired; empty if there are none.
+impl Issue {
+    fn run(&self) -> anyhow::Result<String> {
+        let identity = self.identity()?;
+        let confinement = self.limits.confinement()?;
+        let authority = Authority::open(&self.dir)?;
+        // The file that is replaced counts too, since an authority may have kept no copy of it.
+        let replaced =
+            os::Certificate::open_confined(&os::CredentialPaths::of(&self.out, &identity).certificate);
+        let mut earlier = authority.issued_with_limits().unwrap_or_default();
+        earlier.extend(replaced);
+
+        let (paths, limits) = match &confinement {
+            Some(confinement) => {
+                let issued = authority.issue_confined(&identity, confinement, DAY * self.days)?;
+                (issued.write(&self.out)?, format!("\nit is limited to {confinement}"))
+            }
+            None => (issue_into(&authority, &identity, self.days, &self.out)?, String::new()),
+        };
+        let now = os::clock::OsClock::new().wall();
+        let warning = still_valid(&earlier, (&identity, &confinement), &paths.certificate, now);
+        Ok(format!("created {} and {}{limits}{warning}", paths.certificate.display(), paths.key.display()))
+    }
+}
+
+/// The lines about the earlier certificates with this holder and these limits that have not expired; empty if there are none.
 fn still_valid(
-    earlier: impl Iterator<Item = os::Certificate>,
-    holder: &Identity,
+    earlier: &[(os::Certificate, Option<Confinement>)],
+    (holder, confinement): (&Identity, &Option<Confinement>),
     new: &Path,
     now: Timestamp,
 ) -> String {
-    let valid = earlier.filter(|known| known.identity == *holder && known.not_after >= now);
-    let ends: BTreeMap<_, _> = valid.map(|known| (known.serial, known.not_after)).collect();
+    let valid = earlier.iter().filter(|(known, _)| known.identity == *holder && known.not_after >= now);
+    let (alike, others): (Vec<_>, Vec<_>) = valid.partition(|(_, limits)| limits == confinement);
+    let ends: BTreeMap<_, _> = alike.iter().map(|(known, _)| (&known.serial, known.not_after)).collect();
     if ends.is_empty() {
         return String::new();
     }
     let lines: Vec<_> = ends.iter().map(|(serial, end)| format!("  {serial}  until {end}")).collect();
+    // Certificates with other limits belong to other services, which a revocation of all would stop.
+    let revocation = if others.is_empty() && confinement.is_none() {
+        format!("clusterctl cert revoke-all {holder} --older-than {}", new.display())
+    } else {
+        "clusterctl cert revoke SERIAL".to_owned()
+    };
     format!(
         "\nthese earlier certificates of {holder} stay valid, unless they were revoked:\n{}\n\
-         to revoke them, once the new one is in use: clusterctl cert revoke-all {holder} --older-than {}",
+         to revoke them, once the new one is in use: {revocation}",
         lines.join("\n"),
-        new.display()
     )
 }
 
@@ -250,12 +332,20 @@ mod tests {
             not_after: at(end_ms),
         };
         let all = [known("tenant/a", 0x41, 9), known("tenant/a", 0x42, 10), known("writer/a", 0x43, 10)];
-        let text = |ms| still_valid(all.iter().cloned(), &all[0].identity, Path::new("new.crt"), at(ms));
+        let mut all = Vec::from(all.map(|certificate| (certificate, None)));
+        let holder = all[0].0.identity.clone();
+        let text = |ms| still_valid(&all, (&holder, &None), Path::new("new.crt"), at(ms));
         assert_eq!(
             ["41414141", "42424242", "43434343"].map(|serial| text(10).contains(serial)),
             [false, true, false]
         );
         assert!(text(10).ends_with("clusterctl cert revoke-all tenant/a --older-than new.crt"));
         assert_eq!(text(11), "");
+
+        all.push((known("tenant/a", 0x44, 10), Confinement::parse("rights=read").ok()));
+        let beside_another_service = still_valid(&all, (&holder, &None), Path::new("new.crt"), at(10));
+        assert!(
+            !beside_another_service.contains("44444444") && !beside_another_service.contains("revoke-all")
+        );
     }
 }

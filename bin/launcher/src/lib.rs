@@ -26,7 +26,7 @@ mod starting;
 
 pub use installer::Installer;
 pub use layout::{Layout, MetaServer, S3Gateway, Shape, StorageNode, select};
-pub use process::{Daemon, PORTAL, PULLER, stop};
+pub use process::{Daemon, PORTAL, PULLER, kill_all_in, stop};
 pub use settings::{read_toml, write_toml};
 pub use starting::start;
 

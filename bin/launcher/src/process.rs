@@ -5,6 +5,7 @@
 
 use std::env;
 use std::fs::{self, File};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -190,6 +191,23 @@ impl Daemon {
         self.wait_gone(STOP_TIMEOUT).or_else(|_| self.kill())
     }
 
+    /// Stops the daemon with SIGSTOP, and waits until it stands still.
+    ///
+    /// # Errors
+    ///
+    /// When the process does not stop.
+    pub fn pause(&self) -> anyhow::Result<()> {
+        self.signal(Signal::STOP);
+        let start = Instant::now();
+        while let Some(pid) = self.pid().filter(|pid| !is_stopped(*pid)) {
+            if start.elapsed() > STOP_TIMEOUT {
+                bail!("{} (process {pid}) does not stop", self.name);
+            }
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        Ok(())
+    }
+
     /// Sends a signal if the daemon is running.
     pub fn signal(&self, signal: Signal) {
         let pid = self.pid().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
@@ -224,6 +242,57 @@ pub fn stop(daemons: &[Daemon]) -> anyhow::Result<()> {
         outcome = group.iter().map(|daemon| daemon.stop()).fold(outcome, Result::and);
     }
     outcome
+}
+
+/// Kills the daemons of the cluster in `dir`, and waits until they are gone. A supervisor may have been killed between the start of a
+/// daemon and its pid file, so this also looks at the command lines of all processes.
+///
+/// # Errors
+///
+/// When a process does not end.
+pub fn kill_all_in(dir: &Path) -> anyhow::Result<()> {
+    let mut daemons = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        daemons.push(Daemon::new(dir, &entry?.file_name().to_string_lossy()));
+    }
+    let endings: Vec<Vec<u8>> = daemons
+        .iter()
+        .map(|daemon| [b"\0--config\0", daemon.config().as_os_str().as_bytes(), b"\0"].concat())
+        .collect();
+    let mut killed = Vec::new();
+    for entry in fs::read_dir("/proc")? {
+        let Ok(pid) = entry?.file_name().to_string_lossy().parse::<u32>() else { continue };
+        let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        if endings.iter().any(|ending| line.ends_with(ending))
+            && let Some(process) = i32::try_from(pid).ok().and_then(Pid::from_raw)
+        {
+            killed.push((pid, started_at(pid)));
+            // An error is ignored: the process may have ended meanwhile, as intended.
+            let _ = kill_process(process, Signal::KILL);
+        }
+    }
+
+    let start = Instant::now();
+    for (pid, started) in killed {
+        while started.is_some() && started_at(pid) == started {
+            if start.elapsed() > STOP_TIMEOUT {
+                bail!("process {pid} does not exit");
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+    // A daemon that was killed before has no command line any more, but may still have its files.
+    daemons.iter().try_for_each(Daemon::kill)
+}
+
+/// Whether a signal has stopped all threads of a process.
+fn is_stopped(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok()).all(|stat| {
+        // A thread of io_uring that waits for a disk stops later, and answers nothing meanwhile.
+        stat.contains(" (iou-")
+            || stat.rsplit_once(')').is_some_and(|(_, rest)| rest.trim_start().starts_with(['T', 'Z']))
+    })
 }
 
 /// The start time of a process in the kernel's own unit. `None` if the process does not run.

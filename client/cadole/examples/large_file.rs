@@ -8,7 +8,7 @@ use tokio::io;
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let path = std::env::args().nth(1).context("usage: large_file FILE")?;
-    let bucket = Cluster::from_env().await?.create_bucket("examples", "rs-4-2").await?;
+    let bucket = Cluster::from_env().await?.ensure_bucket("examples").await?;
 
     let receipt = bucket.put("large", File::open(&path).await?).await?;
     println!("stored {} bytes: {receipt}", receipt.size);

@@ -5,6 +5,7 @@ use std::pin::Pin;
 
 use bytes::{Bytes, BytesMut};
 use client::{Source, SourceError};
+use codec::Crc32c;
 use futures_util::stream::{BoxStream, Stream, StreamExt, TryStreamExt};
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncSeekExt};
@@ -15,8 +16,16 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// The bytes of an object that is put.
 ///
 /// Bytes, text and an open [`File`] need no conversion: `bucket.put(key, file)`. A file is read from its
-/// current position to its end. Other sources need [`reader`](Self::reader) or [`stream`](Self::stream).
-pub struct Body(Kind);
+/// current position to its end, and the put fails if it is cut short meanwhile. Other sources need [`reader`](Self::reader) or [`stream`](Self::stream).
+pub struct Body {
+    kind: Kind,
+    size: Option<u64>,
+    /// The stated checksum, and that of the bytes so far.
+    crc32c: Option<(u32, Crc32c)>,
+    bytes_given: u64,
+    /// The length of a file when its put began.
+    file_bytes: u64,
+}
 
 enum Kind {
     Bytes(Bytes),
@@ -26,9 +35,13 @@ enum Kind {
 }
 
 impl Body {
+    fn new(kind: Kind) -> Self {
+        Self { kind, size: None, crc32c: None, bytes_given: 0, file_bytes: 0 }
+    }
+
     /// A body with all bytes that `reader` gives until its end.
     pub fn reader(reader: impl AsyncRead + Send + 'static) -> Self {
-        Self(Kind::Reader(Reader::new(Box::pin(reader))))
+        Self::new(Kind::Reader(Reader::new(Box::pin(reader))))
     }
 
     /// A body with all pieces that `stream` gives. An error of the stream fails the put.
@@ -38,17 +51,34 @@ impl Body {
         B: Into<Bytes> + 'static,
         E: Into<Box<dyn std::error::Error + Send + Sync>> + 'static,
     {
-        Self(Kind::Stream(stream.map_ok(Into::into).map_err(SourceError::new).boxed()))
+        Self::new(Kind::Stream(stream.map_ok(Into::into).map_err(SourceError::new).boxed()))
+    }
+
+    /// States the size of the body, such as the `Content-Length` of a request. With more or fewer bytes, the put fails, and the key
+    /// stays unchanged.
+    #[must_use]
+    pub fn with_size(self, bytes: u64) -> Self {
+        Self { size: Some(bytes), ..self }
+    }
+
+    /// States the CRC-32C of the body. With another one, the put fails, and the key stays unchanged.
+    #[must_use]
+    pub fn with_crc32c(self, crc32c: u32) -> Self {
+        Self { crc32c: Some((crc32c, Crc32c::new())), ..self }
     }
 
     /// The size of the body in bytes, if it is known. The size helps to choose places.
     pub(crate) async fn size(&mut self) -> Option<u64> {
-        match &mut self.0 {
+        if self.size.is_some() {
+            return self.size;
+        }
+        match &mut self.kind {
             Kind::Bytes(bytes) => Some(bytes.len() as u64),
             // A device or a pipe has a length of 0, and may give any number of bytes.
             Kind::File(Reader { from, .. }) => {
                 let length =
                     from.metadata().await.ok().map(|about| about.len()).filter(|bytes| *bytes > 0)?;
+                self.file_bytes = length;
                 length.checked_sub(from.stream_position().await.ok()?)
             }
             Kind::Reader(_) | Kind::Stream(_) => None,
@@ -58,7 +88,53 @@ impl Body {
 
 impl Source for Body {
     async fn read(&mut self, max: usize) -> Result<Option<Bytes>, SourceError> {
-        match &mut self.0 {
+        let Some(piece) = self.next_piece(max).await? else {
+            self.check_end().await?;
+            return Ok(None);
+        };
+        self.bytes_given += piece.len() as u64;
+        if let Some(size) = self.size.filter(|size| self.bytes_given > *size) {
+            return Err(SourceError::new(format!("the body has more than its stated {size} bytes")));
+        }
+        if let Some((_, found)) = &mut self.crc32c {
+            found.update(&piece);
+        }
+        Ok(Some(piece))
+    }
+}
+
+impl Body {
+    async fn check_end(&mut self) -> Result<(), SourceError> {
+        if let Some(size) = self.size.filter(|size| self.bytes_given < *size) {
+            return Err(SourceError::new(format!(
+                "the body has ended after {} of its stated {size} bytes",
+                self.bytes_given
+            )));
+        }
+        if let Some((stated, found)) = self.crc32c
+            && found.finish() != stated
+        {
+            return Err(SourceError::new(format!(
+                "the body has the CRC-32C {:#010x}, and not the stated {stated:#010x}",
+                found.finish()
+            )));
+        }
+        // The files of the kernel have fewer bytes than their length says, so only a change of the length counts.
+        if let Kind::File(Reader { from, .. }) = &mut self.kind
+            && self.file_bytes > 0
+        {
+            let (before, now) = (self.file_bytes, from.metadata().await.map_err(SourceError::new)?.len());
+            if now < before {
+                return Err(SourceError::new(format!(
+                    "the file was cut from {before} to {now} bytes during its put"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    async fn next_piece(&mut self, max: usize) -> Result<Option<Bytes>, SourceError> {
+        match &mut self.kind {
             Kind::Bytes(bytes) => bytes.read(max).await,
             Kind::File(reader) => reader.read(max).await,
             Kind::Reader(reader) => reader.read(max).await,
@@ -96,7 +172,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 
 impl fmt::Debug for Body {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match &self.0 {
+        f.write_str(match &self.kind {
             Kind::Bytes(_) => "Body::Bytes",
             Kind::File(_) => "Body::File",
             Kind::Reader(_) => "Body::Reader",
@@ -107,13 +183,13 @@ impl fmt::Debug for Body {
 
 impl From<File> for Body {
     fn from(file: File) -> Self {
-        Self(Kind::File(Reader::new(file)))
+        Self::new(Kind::File(Reader::new(file)))
     }
 }
 
 impl From<Bytes> for Body {
     fn from(bytes: Bytes) -> Self {
-        Self(Kind::Bytes(bytes))
+        Self::new(Kind::Bytes(bytes))
     }
 }
 
@@ -177,6 +253,27 @@ mod tests {
         let pieces = read_all(Body::reader(io::Cursor::new("abc")), 1).await.unwrap();
         assert_eq!(pieces, ["a", "b", "c"]);
         assert_eq!(pieces[0].as_ptr().wrapping_add(2), pieces[2].as_ptr());
+    }
+
+    /// A body that differs from what was known of it fails.
+    #[tokio::test]
+    async fn stated_facts_are_checked() {
+        let crc32c = crc32c::crc32c(b"abc");
+        assert!(read_all(Body::from("abc").with_size(3).with_crc32c(crc32c), 2).await.is_ok());
+        for wrong in [
+            Body::from("abc").with_size(2),
+            Body::from("abc").with_size(4),
+            Body::from("abd").with_crc32c(crc32c),
+        ] {
+            assert!(read_all(wrong, 2).await.is_err());
+        }
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "abc").unwrap();
+        let mut body = Body::from(File::open(file.path()).await.unwrap());
+        assert_eq!(body.size().await, Some(3));
+        file.as_file().set_len(1).unwrap();
+        assert!(read_all(body, 2).await.unwrap_err().to_string().contains("cut from 3 to 1"));
     }
 
     /// An error of the stream is the error of the put.

@@ -154,7 +154,7 @@ impl Config {
     }
 }
 
-fn check_metas(metas: &[String]) -> Result<(), String> {
+pub(crate) fn check_metas(metas: &[String]) -> Result<(), String> {
     if metas.is_empty() {
         return Err("metas is empty: name at least one metadata server, host:port".to_owned());
     }

@@ -3,8 +3,7 @@
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 
-use client::{CopyError, Precondition};
-use os::Host;
+use client::Precondition;
 use proto::{InvalidInput, ObjectKey, Version};
 
 use crate::bucket::Bucket;
@@ -14,22 +13,22 @@ use crate::error::Error;
 #[must_use = "nothing is copied before this is awaited"]
 #[derive(Debug)]
 pub struct CopyObject {
-    from: client::Bucket<Host>,
-    to: client::Bucket<Host>,
+    from: Bucket,
+    to: Bucket,
     keys: [Result<ObjectKey, InvalidInput>; 2],
     version: Option<Version>,
     precondition: Precondition,
 }
 
 impl CopyObject {
-    pub(crate) fn new(bucket: client::Bucket<Host>, keys: [Result<ObjectKey, InvalidInput>; 2]) -> Self {
+    pub(crate) fn new(bucket: Bucket, keys: [Result<ObjectKey, InvalidInput>; 2]) -> Self {
         Self { from: bucket.clone(), to: bucket, keys, version: None, precondition: Precondition::None }
     }
 
     /// Puts the copy into another bucket. If that has another profile, tenant or cluster, the bytes pass through this program, and
-    /// the copy loses its MD5 and its S3 checksum.
+    /// the copy loses its MD5 and its S3 checksum. The copy of an encrypted object is always encrypted.
     pub fn to_bucket(self, bucket: &Bucket) -> Self {
-        Self { to: bucket.client().clone(), ..self }
+        Self { to: bucket.clone(), ..self }
     }
 
     /// Copies this version of the source. With the same key on both sides, that restores the version.
@@ -57,12 +56,8 @@ impl IntoFuture for CopyObject {
         Box::pin(async move {
             let from_key = from_key?;
             let key = key?;
-            let copied = to.copy_object(&key, (&from, &from_key, version), precondition).await;
-            copied.map_err(|error| match error {
-                CopyError::Get(error) => error.into(),
-                CopyError::Put(error) => error.into(),
-                CopyError::Encrypted => Error::Encrypted { key: from_key },
-            })
+            let copy = to.objects.copy(&key, (&from.objects, &from_key, version), precondition);
+            to.run("copy", key.as_bytes(), copy).await
         })
     }
 }

@@ -4,23 +4,23 @@ use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 
 use client::Precondition;
-use os::Host;
 use proto::{InvalidInput, ObjectKey, Version};
 
+use crate::bucket::Bucket;
 use crate::error::Error;
 
 /// A delete that begins when it is awaited: see [`Bucket::delete`](crate::Bucket::delete).
 #[must_use = "nothing is deleted before this is awaited"]
 #[derive(Debug)]
 pub struct Delete {
-    bucket: client::Bucket<Host>,
+    bucket: Bucket,
     key: Result<ObjectKey, InvalidInput>,
     precondition: Precondition,
     version: Option<Version>,
 }
 
 impl Delete {
-    pub(crate) fn new(bucket: client::Bucket<Host>, key: Result<ObjectKey, InvalidInput>) -> Self {
+    pub(crate) fn new(bucket: Bucket, key: Result<ObjectKey, InvalidInput>) -> Self {
         Self { bucket, key, precondition: Precondition::None, version: None }
     }
 
@@ -42,11 +42,15 @@ impl IntoFuture for Delete {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let key = self.key?;
-            Ok(match self.version {
-                Some(version) => self.bucket.delete_exact(&key, version, self.precondition).await?,
-                None => self.bucket.delete(&key, self.precondition).await?,
-            })
+            let Self { bucket, key, precondition, version } = self;
+            let key = key?;
+            let delete = async {
+                match version {
+                    Some(version) => bucket.client().delete_exact(&key, version, precondition).await,
+                    None => bucket.client().delete(&key, precondition).await,
+                }
+            };
+            bucket.run("delete", key.as_bytes(), delete).await
         })
     }
 }

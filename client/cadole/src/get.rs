@@ -9,12 +9,15 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use client::{GetError, GetOptions, ObjectInfo, ObjectStream, Selection};
+use client::{GetError, GetOptions, ObjectInfo, Selection};
+use env::Lock;
 use futures_util::stream::{BoxStream, Stream, StreamExt, TryStreamExt, unfold};
+use objects::Download;
 use os::Host;
 use proto::{InvalidInput, ObjectKey, Version};
 use tokio::io::{AsyncRead, ReadBuf};
 
+use crate::bucket::Bucket;
 use crate::error::Error;
 
 /// Maximum memory that [`Object::bytes`] allocates in advance. More is allocated only as the bytes arrive.
@@ -24,15 +27,27 @@ const CAPACITY_MAX: u64 = 64 << 20;
 #[must_use = "nothing is read before this is awaited"]
 #[derive(Debug)]
 pub struct Get {
-    bucket: client::Bucket<Host>,
+    bucket: Bucket,
     key: Result<ObjectKey, InvalidInput>,
     options: GetOptions,
     selection: Selection,
+    begins_slowly: bool,
 }
 
 impl Get {
-    pub(crate) fn new(bucket: client::Bucket<Host>, key: Result<ObjectKey, InvalidInput>) -> Self {
-        Self { bucket, key, options: GetOptions::default(), selection: Selection::default() }
+    pub(crate) fn new(bucket: Bucket, key: Result<ObjectKey, InvalidInput>) -> Self {
+        Self {
+            bucket,
+            key,
+            options: GetOptions::default(),
+            selection: Selection::default(),
+            begins_slowly: false,
+        }
+    }
+
+    /// Fetches few bytes first, for a reader that may seek at any time.
+    pub(crate) fn beginning_slowly(self) -> Self {
+        Self { begins_slowly: true, ..self }
     }
 
     /// Reads only the bytes of `range`, which is cut at the end of the object. A range that begins beyond that end is
@@ -86,12 +101,14 @@ impl IntoFuture for Get {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let key = self.key?;
-            let stream = self.bucket.select(&key, self.selection, self.options).await?;
-            if stream.s3_object().facts.encryption.is_some() {
-                return Err(Error::Encrypted { key });
+            let Self { bucket, key, options, selection, begins_slowly } = self;
+            let key = key?;
+            let mut download =
+                bucket.run("get", key.as_bytes(), bucket.objects.get(&key, selection, options)).await?;
+            if begins_slowly {
+                download.begin_slowly();
             }
-            Ok(Object::new(stream))
+            Ok(Object::new(bucket, download))
         })
     }
 }
@@ -100,12 +117,13 @@ impl IntoFuture for Get {
 /// and [`bytes`](Self::bytes) returns all bytes at once.
 ///
 /// Every byte is verified before it is returned, and belongs to the version that [`info`](Self::info) describes.
-/// After an error, the remaining bytes do not arrive. A read that is dropped loses no bytes: the next one continues
+/// After an error, the next read goes on at the same byte, or fails again: the end comes only after the last byte. A read that is dropped loses no bytes: the next one continues
 /// in the same place. Dropping the object stops its reads.
 pub struct Object {
     info: ObjectInfo,
     range: Range<u64>,
-    stream: BoxStream<'static, Result<Bytes, Error>>,
+    /// The lock is never taken. It only makes the object `Sync`.
+    stream: Lock<BoxStream<'static, Result<Bytes, Error>>>,
     /// The part of the last piece that a reader has not taken yet.
     rest: Bytes,
 }
@@ -118,19 +136,13 @@ impl fmt::Debug for Object {
 }
 
 impl Object {
-    pub(crate) fn new(stream: ObjectStream<Host>) -> Self {
-        let (info, range) = (stream.info().clone(), stream.range());
-        let version = info.version;
-        let stream = unfold(Some(stream), move |stream| async move {
-            let mut stream = stream?;
-            let next = stream.next().await;
-            // Before its first piece, the stream may change to a newer version, which `info` does not describe.
-            if stream.info().version != version {
-                return Some((Err(GetError::Changed { version }.into()), None));
-            }
-            Some((next.map_err(Error::from).transpose()?, Some(stream)))
+    pub(crate) fn new(bucket: Bucket, download: Download<Host>) -> Self {
+        let (info, range) = (download.object().info.clone(), download.range());
+        let reading = Reading { bucket, key: info.key.clone(), download, gone: None };
+        let stream = unfold(Box::new(reading), |mut reading| async move {
+            Some((reading.next().await.transpose()?, reading))
         });
-        Self { info, range, stream: stream.fuse().boxed(), rest: Bytes::new() }
+        Self { info, range, stream: Lock::new(stream.fuse().boxed()), rest: Bytes::new() }
     }
 
     /// Skips bytes if they have arrived already, and returns whether they have.
@@ -168,6 +180,31 @@ impl Object {
     }
 }
 
+/// The state of an object's stream.
+struct Reading {
+    bucket: Bucket,
+    key: ObjectKey,
+    download: Download<Host>,
+    /// The version, once a read has found it replaced.
+    gone: Option<Version>,
+}
+
+impl Reading {
+    async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        // The first error advises to repeat the get. A caller who repeats only the read must not do so for ever.
+        if let Some(version) = self.gone {
+            return Err(Error::Gone { version });
+        }
+        let next = self.bucket.run("read", self.key.as_bytes(), self.download.next()).await;
+        match &next {
+            Ok(Some(piece)) => self.bucket.calls.note_read(piece.len()),
+            Err(Error::Get(GetError::Changed { version })) => self.gone = Some(*version),
+            _ => {}
+        }
+        next
+    }
+}
+
 impl Stream for Object {
     type Item = Result<Bytes, Error>;
 
@@ -175,7 +212,7 @@ impl Stream for Object {
         if !self.rest.is_empty() {
             return Poll::Ready(Some(Ok(std::mem::take(&mut self.rest))));
         }
-        self.stream.poll_next_unpin(context)
+        self.stream.get_mut().poll_next_unpin(context)
     }
 }
 
@@ -186,8 +223,8 @@ impl AsyncRead for Object {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         while self.rest.is_empty() {
-            match ready!(self.stream.poll_next_unpin(context)) {
-                Some(piece) => self.rest = piece.map_err(io::Error::other)?,
+            match ready!(self.stream.get_mut().poll_next_unpin(context)) {
+                Some(piece) => self.rest = piece?,
                 None => return Poll::Ready(Ok(())),
             }
         }

@@ -16,7 +16,7 @@
 //!
 //! A [`Cluster`] has [`Bucket`]s, and a bucket has objects under keys. An operation starts when it is awaited.
 //! Its options are methods that are called before the `await`: `bucket.put(key, file).if_absent().await`. All
-//! types are [`Send`] and belong to the tokio runtime in which the cluster was opened.
+//! types are [`Send`], and work from any runtime or executor: the library keeps its connections on threads of its own.
 //!
 //! # Promises
 //!
@@ -26,13 +26,17 @@
 //! - A put or get holds at most three stripes in memory (18 MiB with the profile `rs-4-2`, and never more
 //!   than 128 MiB), whatever the size of the object. A put may have 5 TiB, and take a week.
 //! - Every operation may be dropped at any time. Its documentation says what may have happened by then.
-//! - [`Error::remedy`] says what the caller may do: repeat the operation, correct the request, or call an operator.
+//! - [`Error::remedy`] says what the caller may do: repeat the operation, correct the request, or call an operator. A repeated
+//!   change takes effect once, and a repeated read goes on where it has failed.
+//! - Objects are encrypted if their bucket or their tenant asks for that. S3 clients read them, and the reverse.
 //!
 //! # Configuration
 //!
 //! [`Cluster::from_env`] reads the configuration file of `clusterctl`, and environment variables: see
-//! [`Config`]. When a certificate is renewed on disk, the program uses the new one within an hour, without a
-//! restart.
+//! [`Config`]. [`Cluster::builder`] takes the settings from the program. When a certificate is renewed on disk, the program uses
+//! the new one within an hour, or as soon as the old one is refused.
+//!
+//! Each call has a `tracing` span `cadole`, with the fields `call`, `bucket`, `key` and `error`. [`Cluster::metrics`] has counters.
 //!
 //! # Features
 //!
@@ -43,6 +47,8 @@
 
 mod body;
 mod bucket;
+mod builder;
+mod calls;
 mod cluster;
 mod config;
 mod copy;
@@ -62,6 +68,9 @@ mod writer;
 
 pub use body::Body;
 pub use bucket::Bucket;
+pub use builder::Builder;
+pub use bytes::Bytes;
+pub use calls::{CallMetrics, Metrics};
 pub use client::{
     CallError, DeleteError, Error as ServiceError, GetError, ObjectInfo, PutError, Reasons, Receipt, Resumed,
     SourceError, Tolerance,
@@ -70,10 +79,12 @@ pub use cluster::Cluster;
 pub use config::{Config, ConfigError, S3, Tls};
 pub use copy::CopyObject;
 pub use delete::Delete;
-pub use error::Error;
+pub use error::{Error, ErrorKind};
 pub use get::{Get, Object};
 pub use list::{Entries, Entry, Objects};
 pub use lock::{Lock, LockMode, Retention};
+#[cfg(feature = "object_store")]
+pub use object_store;
 pub use os::{CredentialsError, StartError};
 pub use proto::{
     BucketName, ErrorCode, Failure, InvalidInput, ObjectKey, ProfileName, Remedy, StripeIndex, TenantName,
@@ -117,6 +128,19 @@ mod tests {
             bucket.uploads(""),
         ));
         is_send((bucket.delete_many([""]), bucket.set_tags("", None, [("", "")]), bucket.set_expiry([])));
-        is_send(object.bytes());
+        is_send((object.bytes(), Cluster::builder().connect(), bucket.delete_versions([("", Version(1))])));
+        is_send((
+            cluster.ensure_bucket(""),
+            bucket.set_encryption(true),
+            bucket.lock_of("", None),
+            bucket.legal_hold("", None),
+        ));
+    }
+
+    /// A future that holds a reference to a handle is `Send` only if the handle is `Sync`.
+    #[allow(dead_code)]
+    fn handles_are_sync() {
+        fn is_sync<T: Sync>() {}
+        is_sync::<(Object, Reader, Writer, Objects, Entries, Versions, Upload)>();
     }
 }

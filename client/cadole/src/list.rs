@@ -6,12 +6,15 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use client::{ListOptions, ObjectInfo, Page, S3ObjectPage};
+use env::Lock;
 use futures_util::stream::{BoxStream, Stream, StreamExt, TryStreamExt, iter, unfold};
-use os::Host;
+use proto::Remedy;
 
+use crate::bucket::Bucket;
 use crate::error::Error;
 
-/// Objects in the order of their keys: see [`Bucket::list`](crate::Bucket::list). After an error the stream ends.
+/// Objects in the order of their keys: see [`Bucket::list`](crate::Bucket::list). After an error with the remedy
+/// [`Retry`](Remedy::Retry), the stream goes on where it was. After any other error it ends.
 pub struct Objects(Listed<ObjectInfo>);
 
 /// An entry of a folder.
@@ -24,27 +27,23 @@ pub enum Entry {
 }
 
 /// The entries of a folder, in the order of their keys: see
-/// [`Bucket::list_folder`](crate::Bucket::list_folder). After an error the stream ends.
+/// [`Bucket::list_folder`](crate::Bucket::list_folder). It goes on after an error as [`Objects`] does.
 pub struct Entries(Listed<Entry>);
 
 /// The items of a listing, and the means to begin it elsewhere.
 struct Listed<T> {
-    bucket: client::Bucket<Host>,
+    bucket: Bucket,
     options: ListOptions,
     items: fn(Page) -> Vec<T>,
-    stream: BoxStream<'static, Result<T, Error>>,
+    /// The lock is never taken. It only makes the listing `Sync`.
+    stream: Lock<BoxStream<'static, Result<T, Error>>>,
 }
 
 impl<T: Send + 'static> Listed<T> {
-    fn new(
-        bucket: client::Bucket<Host>,
-        options: ListOptions,
-        items: fn(Page) -> Vec<T>,
-        after: Option<&[u8]>,
-    ) -> Self {
+    fn new(bucket: Bucket, options: ListOptions, items: fn(Page) -> Vec<T>, after: Option<&[u8]>) -> Self {
         let first = after.map_or(Some(options.clone()), |key| options.clone().after(key));
         let stream = pages(&bucket, first).map_ok(move |page| iter(items(page.into()).into_iter().map(Ok)));
-        Self { stream: stream.try_flatten().boxed(), bucket, options, items }
+        Self { stream: Lock::new(stream.try_flatten().boxed()), bucket, options, items }
     }
 
     fn after(self, key: &[u8]) -> Self {
@@ -53,17 +52,12 @@ impl<T: Send + 'static> Listed<T> {
 }
 
 impl Objects {
-    pub(crate) fn new(bucket: &client::Bucket<Host>, prefix: Bytes) -> Self {
-        Self(Listed::new(
-            bucket.clone(),
-            ListOptions { prefix, ..ListOptions::default() },
-            |page| page.objects,
-            None,
-        ))
+    pub(crate) fn new(bucket: Bucket, prefix: Bytes) -> Self {
+        Self(Listed::new(bucket, ListOptions { prefix, ..ListOptions::default() }, |page| page.objects, None))
     }
 
     /// Goes on with the first key after `key`, which need not exist. With the last key that it has seen, a program continues a
-    /// listing after an error or a restart.
+    /// listing after a restart.
     #[must_use]
     pub fn start_after(self, key: impl AsRef<[u8]>) -> Self {
         Self(self.0.after(key.as_ref()))
@@ -71,14 +65,9 @@ impl Objects {
 }
 
 impl Entries {
-    pub(crate) fn new(bucket: &client::Bucket<Host>, prefix: Bytes) -> Self {
+    pub(crate) fn new(bucket: Bucket, prefix: Bytes) -> Self {
         let delimiter = Bytes::from_static(b"/");
-        Self(Listed::new(
-            bucket.clone(),
-            ListOptions { prefix, delimiter, ..ListOptions::default() },
-            entries,
-            None,
-        ))
+        Self(Listed::new(bucket, ListOptions { prefix, delimiter, ..ListOptions::default() }, entries, None))
     }
 
     /// Goes on with the first entry after `key`. A key in a subfolder skips that whole folder.
@@ -88,17 +77,21 @@ impl Entries {
     }
 }
 
-/// The pages of a listing, or none without options. The stream ends after an error.
+/// The pages of a listing, or none without options. The stream ends after an error that a repeat would have, too.
 pub(crate) fn pages(
-    bucket: &client::Bucket<Host>,
+    bucket: &Bucket,
     options: Option<ListOptions>,
 ) -> impl Stream<Item = Result<S3ObjectPage, Error>> + Send + use<> {
-    unfold(options.map(|options| bucket.list(options)), |listing| async move {
-        let mut listing = listing?;
-        match listing.next_s3_page().await.transpose()? {
-            Ok(page) => Some((Ok(page), Some(listing))),
-            Err(error) => Some((Err(error.into()), None)),
+    let begin =
+        |options: ListOptions| (bucket.clone(), options.prefix.clone(), bucket.client().list(options));
+    unfold(options.map(begin), |state| async move {
+        let (bucket, prefix, mut listing) = state?;
+        let mut page = bucket.run("list", &prefix, listing.next_s3_page()).await.transpose()?;
+        if let Ok(page) = &mut page {
+            page.objects.iter_mut().for_each(objects::show_plain);
         }
+        let has_ended = page.as_ref().is_err_and(|error| error.remedy() != Remedy::Retry);
+        Some((page, if has_ended { None } else { Some((bucket, prefix, listing)) }))
     })
     .fuse()
 }
@@ -126,7 +119,7 @@ impl Stream for Objects {
     type Item = Result<ObjectInfo, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.stream.poll_next_unpin(context)
+        self.0.stream.get_mut().poll_next_unpin(context)
     }
 }
 
@@ -134,7 +127,7 @@ impl Stream for Entries {
     type Item = Result<Entry, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.stream.poll_next_unpin(context)
+        self.0.stream.get_mut().poll_next_unpin(context)
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use proto::{Timestamp, Version, wire};
+use client::GetError;
+use proto::limits::NULL_VERSION;
+use proto::{ErrorCode, ObjectKey, Timestamp, Version, wire};
 
 use crate::bucket::{Bucket, parse_key};
 use crate::error::Error;
@@ -77,7 +79,8 @@ impl Bucket {
             period_ms: u64::try_from(period.as_millis()).unwrap_or(u64::MAX),
             is_in_years: false,
         });
-        Ok(self.client().set_object_lock(Some(default.unwrap_or_default()), None).await?)
+        self.run("enable_lock", b"", self.client().set_object_lock(Some(default.unwrap_or_default()), None))
+            .await
     }
 
     /// Returns the lock of a version.
@@ -87,7 +90,16 @@ impl Bucket {
     /// When there is no such version, or no server answers.
     pub async fn lock_of(&self, key: impl AsRef<[u8]>, version: Option<Version>) -> Result<Lock, Error> {
         let key = parse_key(key)?;
-        let lock = self.client().describe(&key, number(version)).await?.0.facts.lock.unwrap_or_default();
+        let describe = async {
+            match self.client().describe(&key, number(version)).await {
+                // The cluster knows a version that was put without versioning only as the `null` version.
+                Err(GetError::NoSuchObject(_)) if version.is_some() => {
+                    self.client().describe_exact(&key, version).await
+                }
+                found => Ok(found?.0),
+            }
+        };
+        let lock = self.run("lock_of", key.as_bytes(), describe).await?.facts.lock.unwrap_or_default();
         let retention = lock.retention.map(|retention| Retention {
             mode: LockMode::of(retention.mode()),
             until: Timestamp::from_millis(retention.until_ms),
@@ -107,7 +119,7 @@ impl Bucket {
         retention: Retention,
     ) -> Result<(), Error> {
         let key = parse_key(key)?;
-        Ok(self.client().set_lock(&key, number(version), Some(retention.into()), None).await?)
+        self.run("retain", key.as_bytes(), self.set_lock(&key, version, Some(retention.into()), None)).await
     }
 
     /// Puts a version under a legal hold. A tenant's certificate cannot lift the hold again.
@@ -117,7 +129,26 @@ impl Bucket {
     /// When there is no such version, or the bucket has no object lock.
     pub async fn legal_hold(&self, key: impl AsRef<[u8]>, version: Option<Version>) -> Result<(), Error> {
         let key = parse_key(key)?;
-        Ok(self.client().set_lock(&key, number(version), None, Some(true)).await?)
+        self.run("legal_hold", key.as_bytes(), self.set_lock(&key, version, None, Some(true))).await
+    }
+
+    async fn set_lock(
+        &self,
+        key: &ObjectKey,
+        version: Option<Version>,
+        retention: Option<wire::Retention>,
+        hold: Option<bool>,
+    ) -> Result<(), Error> {
+        match self.client().set_lock(key, number(version), retention, hold).await {
+            // The version may be from before the bucket had versioning. With object lock, no put replaces that one any more.
+            Err(error) if error.code() == Some(ErrorCode::NoSuchObject) && version.is_some() => {
+                if self.client().describe_exact(key, version).await?.is_named {
+                    return Err(error.into());
+                }
+                Ok(self.client().set_lock(key, NULL_VERSION, retention, hold).await?)
+            }
+            set => Ok(set?),
+        }
     }
 }
 

@@ -5,10 +5,10 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use client::{Precondition, PutOptions, Receipt};
-use os::Host;
 use proto::{InvalidInput, ObjectKey, Version, wire};
 
 use crate::body::Body;
+use crate::bucket::Bucket;
 use crate::error::Error;
 use crate::lock::Retention;
 
@@ -19,7 +19,7 @@ use crate::lock::Retention;
 #[must_use = "nothing is stored before this is awaited"]
 #[derive(Debug)]
 pub struct Put<B = Body> {
-    pub(crate) bucket: client::Bucket<Host>,
+    pub(crate) bucket: Bucket,
     pub(crate) key: Result<ObjectKey, InvalidInput>,
     pub(crate) body: B,
     pub(crate) options: PutOptions,
@@ -35,7 +35,7 @@ impl Describes for Body {}
 impl Commits for Body {}
 
 impl<B> Put<B> {
-    pub(crate) fn new(bucket: client::Bucket<Host>, key: Result<ObjectKey, InvalidInput>, body: B) -> Self {
+    pub(crate) fn new(bucket: Bucket, key: Result<ObjectKey, InvalidInput>, body: B) -> Self {
         Self { bucket, key, body, options: PutOptions::default(), facts: None }
     }
 }
@@ -106,8 +106,13 @@ impl IntoFuture for Put {
         let Self { bucket, key, mut body, mut options, facts } = self;
         Box::pin(async move {
             let key = key?;
-            options.size_hint = body.size().await;
-            Ok(bucket.put_described(&key, body, options, facts).await?.0)
+            let put = async {
+                options.size_hint = body.size().await;
+                bucket.objects.put(&key, body, options, facts).await
+            };
+            let (receipt, _) = bucket.run("put", key.as_bytes(), put).await?;
+            bucket.calls.note_put(receipt.size);
+            Ok(receipt)
         })
     }
 }

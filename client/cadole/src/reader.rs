@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use client::{GetError, ObjectInfo};
+use env::Lock;
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncSeek, ReadBuf};
 
@@ -16,27 +17,36 @@ use crate::get::Object;
 /// Reads one version of an object like a file: see [`Bucket::reader`].
 ///
 /// All bytes belong to the version that [`info`](Self::info) describes. If that version is gone, a read fails. Its
-/// [`io::Error`] then has an [`Error::Get`] with [`GetError::Changed`] inside. After any error, the next read tries again at
-/// the same position.
+/// [`io::Error`] then has an [`Error`] of the kind [`Changed`](crate::ErrorKind::Changed) inside. After any error, the next read tries
+/// again at the same position.
 ///
-/// A read after a far seek asks the cluster again, and fetches three stripes ahead. For a few scattered bytes,
-/// [`Get::range`](crate::Get::range) is cheaper. A read that is dropped loses no bytes. Dropping the reader stops its reads.
+/// A read after a far seek asks the cluster again, and fetches 64 KiB. That doubles while the program reads on, up to three stripes.
+/// A read that is dropped loses no bytes. Dropping the reader stops its reads.
 pub struct Reader {
     bucket: Bucket,
     info: ObjectInfo,
     position: u64,
     state: State,
+    /// The last read has found the version replaced.
+    was_changed: bool,
 }
 
 enum State {
     Closed,
-    Opening(BoxFuture<'static, Result<Object, Error>>),
+    /// The lock is never taken. It only makes the reader `Sync`.
+    Opening(Lock<BoxFuture<'static, Result<Object, Error>>>),
     Open(Box<Object>),
 }
 
 impl Reader {
     pub(crate) fn new(bucket: Bucket, object: Object) -> Self {
-        Self { bucket, info: object.info().clone(), position: 0, state: State::Open(Box::new(object)) }
+        Self {
+            bucket,
+            info: object.info().clone(),
+            position: 0,
+            state: State::Open(Box::new(object)),
+            was_changed: false,
+        }
     }
 
     /// The metadata of the version.
@@ -46,13 +56,21 @@ impl Reader {
 
     fn open(&self) -> State {
         let version = self.info.version;
-        let get = self.bucket.get(self.info.key.as_bytes()).version(version).range(self.position..);
-        State::Opening(Box::pin(async move {
+        let get = self
+            .bucket
+            .get(self.info.key.as_bytes())
+            .version(version)
+            .range(self.position..)
+            .beginning_slowly();
+        // The first error advises to open the object again. A caller who repeats only the read must not do so for ever.
+        let changed =
+            if self.was_changed { Error::Gone { version } } else { GetError::Changed { version }.into() };
+        State::Opening(Lock::new(Box::pin(async move {
             get.await.map_err(|error| match error {
-                Error::Get(GetError::NoSuchObject(_)) => GetError::Changed { version }.into(),
+                Error::Get(GetError::NoSuchObject(_)) => changed,
                 other => other,
             })
-        }))
+        })))
     }
 }
 
@@ -65,10 +83,10 @@ impl AsyncRead for Reader {
         while self.position < self.info.size {
             let next = match &mut self.state {
                 State::Closed => Ok(self.open()),
-                State::Opening(opening) => ready!(opening.as_mut().poll(context))
+                State::Opening(opening) => ready!(opening.get_mut().as_mut().poll(context))
                     .map(Box::new)
                     .map(State::Open)
-                    .map_err(io::Error::other),
+                    .map_err(io::Error::from),
                 State::Open(object) => {
                     let before = buffer.filled().len();
                     match ready!(Pin::new(&mut **object).poll_read(context, buffer)) {
@@ -81,6 +99,9 @@ impl AsyncRead for Reader {
                 }
             };
             self.state = State::Closed;
+            if let Err(error) = &next {
+                self.was_changed = error.kind() == io::ErrorKind::StaleNetworkFileHandle;
+            }
             self.state = next?;
         }
         Poll::Ready(Ok(()))

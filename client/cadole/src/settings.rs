@@ -21,7 +21,7 @@ pub struct Settings {
     pub has_lock: bool,
     /// The retention of new objects that name none.
     pub default_retention: Option<(LockMode, Duration)>,
-    /// S3 gateways encrypt new objects. This library does not.
+    /// New objects are encrypted, by the bucket's setting or because operators require it of the tenant.
     pub encrypts: bool,
     /// The tags of the bucket itself.
     pub tags: BTreeMap<String, String>,
@@ -116,7 +116,7 @@ impl Bucket {
     ///
     /// When the bucket does not exist, or no server answers.
     pub async fn settings(&self) -> Result<Settings, Error> {
-        let bucket = self.client().settings().await?;
+        let bucket = self.run("settings", b"", self.client().settings()).await?;
         let retention = bucket.lock.and_then(|lock| lock.default_retention).filter(|it| it.period_ms > 0);
         Ok(Settings {
             is_versioned: bucket.versioning() == wire::Versioning::Enabled,
@@ -144,7 +144,11 @@ impl Bucket {
     /// When a bucket with object lock would be suspended.
     pub async fn set_versioning(&self, is_enabled: bool) -> Result<(), Error> {
         let versioning = if is_enabled { wire::Versioning::Enabled } else { wire::Versioning::Suspended };
-        self.set(wire::SetBucket { versioning: Some(versioning.into()), ..Default::default() }).await
+        self.set(
+            "set_versioning",
+            wire::SetBucket { versioning: Some(versioning.into()), ..Default::default() },
+        )
+        .await
     }
 
     /// Replaces all rules of expiry.
@@ -154,7 +158,11 @@ impl Bucket {
     /// When a rule has no age, or two rules have one name.
     pub async fn set_expiry(&self, rules: impl IntoIterator<Item = ExpiryRule>) -> Result<(), Error> {
         let rules = rules.into_iter().map(|rule| rule.0).collect();
-        self.set(wire::SetBucket { expiry: Some(wire::ExpiryRules { rules }), ..Default::default() }).await
+        self.set(
+            "set_expiry",
+            wire::SetBucket { expiry: Some(wire::ExpiryRules { rules }), ..Default::default() },
+        )
+        .await
     }
 
     /// Replaces the tags of the bucket itself.
@@ -166,11 +174,28 @@ impl Bucket {
         &self,
         tags: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
     ) -> Result<(), Error> {
-        self.set(wire::SetBucket { tags: Some(wire::Tags { tags: to_tags(tags) }), ..Default::default() })
-            .await
+        self.set(
+            "set_bucket_tags",
+            wire::SetBucket { tags: Some(wire::Tags { tags: to_tags(tags) }), ..Default::default() },
+        )
+        .await
     }
 
-    async fn set(&self, set: wire::SetBucket) -> Result<(), Error> {
-        Ok(self.client().set(set).await?)
+    /// Sets whether new objects are encrypted, as the default encryption of S3 does. Present objects stay as they are. Other programs
+    /// follow within two seconds, and the cluster refuses their plain objects meanwhile.
+    ///
+    /// # Errors
+    ///
+    /// When the bucket does not exist, or no server answers.
+    pub async fn set_encryption(&self, encrypts: bool) -> Result<(), Error> {
+        let set = self
+            .set("set_encryption", wire::SetBucket { encrypts: Some(encrypts), ..Default::default() })
+            .await;
+        self.objects.forget_setting();
+        set
+    }
+
+    async fn set(&self, call: &'static str, set: wire::SetBucket) -> Result<(), Error> {
+        self.run(call, b"", self.client().set(set)).await
     }
 }

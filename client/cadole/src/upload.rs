@@ -5,7 +5,7 @@ use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 use std::str::FromStr;
 
-use client::{Receipt, Resumable, Resumed};
+use client::{Receipt, Resumed};
 use os::Host;
 use proto::{CommandId, InvalidInput, ObjectKey, Timestamp, wire};
 
@@ -42,9 +42,9 @@ impl FromStr for UploadId {
 /// An open upload: see [`Bucket::create_upload`]. Dropping this value leaves the upload open.
 #[derive(Debug)]
 pub struct Upload {
-    bucket: client::Bucket<Host>,
+    bucket: Bucket,
     key: ObjectKey,
-    open: Resumable<Host>,
+    open: objects::Upload<Host>,
 }
 
 /// The body of a put that gives an [`Upload`].
@@ -54,14 +54,14 @@ pub struct Later;
 
 /// The body of the put that ends an [`Upload`].
 #[derive(Debug)]
-pub struct Rest(Box<Resumable<Host>>, Body);
+pub struct Rest(Box<objects::Upload<Host>>, Body);
 
 impl Describes for Later {}
 impl Commits for Rest {}
 
 impl Bucket {
     /// Begins an upload that a later process can resume. Awaiting the result gives the [`Upload`]. Its bytes count for quotas, and
-    /// are invisible until its end. If the future is dropped, an empty upload may stay for a week.
+    /// are invisible until its end. If the future is dropped, the library aborts an upload that it may have begun.
     ///
     /// ```no_run
     /// # async fn example(bucket: cadole::Bucket) -> Result<(), Box<dyn std::error::Error>> {
@@ -72,7 +72,7 @@ impl Bucket {
     /// # }
     /// ```
     pub fn create_upload(&self, key: impl AsRef<[u8]>) -> Put<Later> {
-        Put::new(self.client().clone(), parse_key(key), Later)
+        Put::new(self.clone(), parse_key(key), Later)
     }
 
     /// Finds an upload again, or the version that it has become. Dropping the future changes nothing.
@@ -83,8 +83,10 @@ impl Bucket {
     /// another key.
     pub async fn resume_upload(&self, key: impl AsRef<[u8]>, id: UploadId) -> Result<Resumed<Upload>, Error> {
         let key = parse_key(key)?;
-        Ok(match self.client().resume(&key, id.0).await? {
-            Resumed::Open(open) => Resumed::Open(Upload { bucket: self.client().clone(), key, open }),
+        let resumed =
+            self.run("resume_upload", key.as_bytes(), self.objects.resume_upload(&key, id.0)).await?;
+        Ok(match resumed {
+            Resumed::Open(open) => Resumed::Open(Upload { bucket: self.clone(), key, open }),
             Resumed::Completed(version) => Resumed::Completed(version),
         })
     }
@@ -103,7 +105,7 @@ impl Bucket {
         };
         let mut uploads = Vec::new();
         loop {
-            let page = self.client().uploads(ask.clone()).await?;
+            let page = self.run("uploads", &ask.prefix, self.client().uploads(ask.clone())).await?;
             for wire::Upload { id, key, .. } in page.uploads {
                 uploads.push((ObjectKey::parse(key.clone())?, UploadId(CommandId::from_wire(&id)?)));
                 ask = wire::ListUploads { after_key: key, after_upload: id, ..ask };
@@ -121,7 +123,7 @@ impl Bucket {
     /// [`is_not_found`](Error::is_not_found) when the upload is not open.
     pub async fn abort_upload(&self, key: impl AsRef<[u8]>, id: UploadId) -> Result<(), Error> {
         let key = parse_key(key)?;
-        Ok(self.client().abort_upload(&key, id.0).await?)
+        self.run("abort_upload", key.as_bytes(), self.client().abort_upload(&key, id.0)).await
     }
 }
 
@@ -142,7 +144,8 @@ impl Upload {
     }
 
     /// Adds the remaining bytes, which begin at the [`offset`](Self::offset), and makes the object visible. Awaiting the result
-    /// gives the [`Receipt`] of the whole object. If the put fails or is dropped, the upload can be resumed.
+    /// gives the [`Receipt`] of the whole object. If the put fails or is dropped, [resume](Bucket::resume_upload) the upload: that also
+    /// tells whether it was completed.
     pub fn put(self, rest: impl Into<Body>) -> Put<Rest> {
         Put::new(self.bucket, Ok(self.key), Rest(Box::new(self.open), rest.into()))
     }
@@ -158,7 +161,9 @@ impl IntoFuture for Put<Later> {
         Box::pin(async move {
             let key = key?;
             let create = wire::CreateUpload { content_type, user_metadata, s3: facts, ..Default::default() };
-            let open = bucket.create_resumable(&key, create).await?;
+            let open = bucket
+                .run("create_upload", key.as_bytes(), bucket.objects.create_upload(&key, create))
+                .await?;
             Ok(Upload { bucket, key, open })
         })
     }
@@ -169,10 +174,16 @@ impl IntoFuture for Put<Rest> {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { body: Rest(upload, mut body), mut options, .. } = self;
+        let Self { bucket, key, body: Rest(upload, mut body), mut options, .. } = self;
         Box::pin(async move {
-            options.size_hint = body.size().await;
-            Ok(upload.put(body, options).await?)
+            let offset = upload.offset();
+            let put = async {
+                options.size_hint = body.size().await;
+                upload.put(body, options).await
+            };
+            let receipt = bucket.run("put", key?.as_bytes(), put).await?;
+            bucket.calls.note_put(receipt.size - offset);
+            Ok(receipt)
         })
     }
 }

@@ -6,10 +6,11 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use client::{ObjectInfo, S3Object};
-use futures_util::stream::{BoxStream, Stream, StreamExt, TryStreamExt, iter, try_unfold};
-use os::Host;
-use proto::wire;
+use env::Lock;
+use futures_util::stream::{BoxStream, Stream, StreamExt, TryStreamExt, iter, unfold};
+use proto::{Remedy, wire};
 
+use crate::bucket::Bucket;
 use crate::error::Error;
 
 /// A version of an object, or a delete marker.
@@ -24,30 +25,40 @@ pub struct ObjectVersion {
     pub is_delete_marker: bool,
 }
 
-/// Versions in the order of their keys, the newest of each key first: see [`Bucket::versions`](crate::Bucket::versions). After an
-/// error the stream ends.
-pub struct Versions(BoxStream<'static, Result<ObjectVersion, Error>>);
+/// Versions in the order of their keys, the newest of each key first: see [`Bucket::versions`](crate::Bucket::versions). It goes on
+/// after an error as [`Objects`](crate::Objects) does.
+pub struct Versions(
+    /// The lock is never taken. It only makes the listing `Sync`.
+    Lock<BoxStream<'static, Result<ObjectVersion, Error>>>,
+);
 
 impl Versions {
-    pub(crate) fn new(bucket: client::Bucket<Host>, prefix: Bytes) -> Self {
-        let pages = try_unfold(Some((Bytes::new(), 0)), move |after| {
-            let bucket = bucket.clone();
-            let prefix = prefix.clone();
-            async move {
-                let Some((after_key, after_version)) = after else { return Ok(None) };
-                let page = bucket.versions(wire::ListVersions {
-                    prefix,
-                    after_key,
-                    after_version,
-                    ..Default::default()
-                });
-                page.await.map(|page| Some((page.versions, page.next))).map_err(Error::from)
-            }
+    pub(crate) fn new(bucket: Bucket, prefix: Bytes) -> Self {
+        let first = wire::ListVersions { prefix, ..Default::default() };
+        let pages = unfold((bucket, Some(first)), |(bucket, ask)| async move {
+            let ask = ask?;
+            let (page, next) =
+                match bucket.run("versions", &ask.prefix, bucket.client().versions(ask.clone())).await {
+                    Ok(mut page) => {
+                        page.versions.iter_mut().for_each(objects::show_plain);
+                        let next = page.next.map(|(after_key, after_version)| wire::ListVersions {
+                            after_key,
+                            after_version,
+                            ..ask
+                        });
+                        (Ok(page.versions), next)
+                    }
+                    Err(error) if error.remedy() == Remedy::Retry => (Err(error), Some(ask)),
+                    Err(error) => (Err(error), None),
+                };
+            Some((page, (bucket, next)))
         });
         let version = |S3Object { info, is_latest, is_marker, .. }| {
             Ok(ObjectVersion { info, is_latest, is_delete_marker: is_marker })
         };
-        Self(pages.map_ok(move |page| iter(page.into_iter().map(version))).try_flatten().fuse().boxed())
+        Self(Lock::new(
+            pages.map_ok(move |page| iter(page.into_iter().map(version))).try_flatten().fuse().boxed(),
+        ))
     }
 }
 
@@ -55,7 +66,7 @@ impl Stream for Versions {
     type Item = Result<ObjectVersion, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_next_unpin(context)
+        self.0.get_mut().poll_next_unpin(context)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Writing an object through [`AsyncWrite`].
 
-use std::future::{Future, IntoFuture, Ready, ready};
+use std::future::{Future, IntoFuture, Ready, poll_fn, ready};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,12 +9,15 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{PutError, Receipt, Source, SourceError};
-use env::{Clock, Env, Spawn};
+use client::{Receipt, Source, SourceError};
+use env::{Clock, Env, Lock, Spawn, Task};
+use futures_util::future::BoxFuture;
 use os::Host;
+use os::spawn::OsTask;
 use proto::InvalidInput;
 use tokio::io::{AsyncWrite, DuplexStream, duplex};
 use tokio::sync::oneshot;
+use tracing::Instrument;
 
 use crate::body::Body;
 use crate::error::Error;
@@ -26,7 +29,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 const HEARTBEAT_MAX: Duration = Duration::from_secs(1);
 
 /// The cause of a put's end without an outcome.
-const STOPPED: &str = "the runtime has stopped";
+const STOPPED: &str = "its task has panicked";
 
 /// The body of a put that gives a [`Writer`].
 #[derive(Debug)]
@@ -41,15 +44,56 @@ impl Commits for Written {}
 /// **A writer that is dropped stores nothing**, and the key stays unchanged. Neither `flush` nor `shutdown` makes bytes visible or
 /// durable. The program may pause between two writes, but has to finish within a week.
 ///
-/// When the put fails, the next write returns an [`io::Error`] that has the [`Error`] inside.
+/// When the put fails, the next write returns an [`io::Error`] that has the [`Error`] inside. To repeat the put, write all bytes
+/// to a new writer.
 #[must_use = "nothing is stored before `finish`"]
 #[derive(Debug)]
 pub struct Writer {
+    put: Running,
     pipe: DuplexStream,
     is_finished: Arc<AtomicBool>,
     is_shut_down: bool,
     /// The text of the put's error, once a write has returned that.
-    outcome: Result<oneshot::Receiver<Result<Receipt, PutError>>, String>,
+    outcome: Result<oneshot::Receiver<Result<Receipt, Error>>, String>,
+}
+
+/// A put on a task of its own, which ends with this value.
+struct Running {
+    /// An aborted task drops its future some time later, on another thread. The program's next put could begin before that, and this
+    /// one could overwrite it. So the future is kept here, where `drop` takes it away at once.
+    future: Arc<Lock<Option<BoxFuture<'static, ()>>>>,
+    task: OsTask,
+}
+
+impl Running {
+    fn start(host: &Host, put: BoxFuture<'static, ()>) -> Self {
+        let future = Arc::new(Lock::new(Some(put)));
+        let shared = future.clone();
+        let drive = poll_fn(move |context| {
+            let mut shared = shared.lock();
+            // If the put panics, it is dropped here, and the writer learns of that.
+            let Some(mut put) = shared.take() else { return Poll::Ready(()) };
+            let polled = put.as_mut().poll(context);
+            if polled.is_pending() {
+                *shared = Some(put);
+            }
+            polled
+        });
+        Self { future, task: host.spawn().spawn("writer", drive) }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        drop(self.future.lock().take());
+        self.task.abort();
+    }
+}
+
+impl std::fmt::Debug for Running {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Running")
+    }
 }
 
 impl IntoFuture for Put<Written> {
@@ -65,7 +109,7 @@ impl IntoFuture for Put<Written> {
         let (pipe, other_end) = duplex(BUFFER_BYTES);
         let (sender, outcome) = oneshot::channel();
         let is_finished = Arc::<AtomicBool>::default();
-        let host = bucket.env().clone();
+        let host = bucket.client().env().clone();
         let source = Pipe {
             body: Body::reader(other_end),
             is_finished: is_finished.clone(),
@@ -74,41 +118,47 @@ impl IntoFuture for Put<Written> {
             progress: Arc::default(),
         };
         // The put has a task of its own, since it has to go on while the program does not write.
-        host.spawn().spawn("writer", async move {
-            let put = bucket.put_described(&key, source, options, facts).await;
+        let put = async move {
+            let put =
+                bucket.run("writer", key.as_bytes(), bucket.objects.put(&key, source, options, facts)).await;
+            if let Ok((receipt, _)) = &put {
+                bucket.calls.note_put(receipt.size);
+            }
             drop(sender.send(put.map(|(receipt, _)| receipt)));
-        });
-        ready(Ok(Writer { pipe, is_finished, is_shut_down: false, outcome: Ok(outcome) }))
+        };
+        let put = Running::start(&host, Box::pin(put.in_current_span()));
+        ready(Ok(Writer { put, pipe, is_finished, is_shut_down: false, outcome: Ok(outcome) }))
     }
 }
 
 impl Writer {
-    /// Makes the object visible. If the future is dropped after its first poll, the object may still become visible.
+    /// Makes the object visible. If the future is dropped, the put stops, as any [put](crate::Bucket::put) does.
     ///
     /// # Errors
     ///
     /// As for a put.
     pub async fn finish(self) -> Result<Receipt, Error> {
-        self.is_finished.store(true, Ordering::Release);
-        drop(self.pipe);
-        let outcome = self.outcome.map_err(|cause| has_failed(&cause))?;
-        Ok(outcome.await.map_err(|_| has_failed(STOPPED))??)
+        let Self { put: _running, pipe, is_finished, outcome, .. } = self;
+        is_finished.store(true, Ordering::Release);
+        drop(pipe);
+        let outcome = outcome.map_err(|cause| has_failed(&cause))?;
+        outcome.await.map_err(|_| has_failed(STOPPED))?
     }
 
     /// Returns the error of a put that has ended, since no put succeeds before `finish`.
     fn poll_failure(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
         let outcome = match &mut self.outcome {
             Ok(outcome) => ready!(Pin::new(outcome).poll(context)),
-            Err(cause) => return Poll::Ready(io::Error::other(has_failed(cause))),
+            Err(cause) => return Poll::Ready(has_failed(cause).into()),
         };
         let error = outcome.ok().and_then(Result::err);
         self.outcome = Err(error.as_ref().map_or(STOPPED.to_owned(), ToString::to_string));
-        Poll::Ready(io::Error::other(error.map_or_else(|| has_failed(STOPPED), Error::from)))
+        Poll::Ready(error.unwrap_or_else(|| has_failed(STOPPED)).into())
     }
 }
 
 fn has_failed(cause: &str) -> Error {
-    InvalidInput::new(format!("the put of this writer has failed before: {cause}")).into()
+    InvalidInput::new(format!("the put of this writer has failed before, so begin a new one: {cause}")).into()
 }
 
 impl AsyncWrite for Writer {

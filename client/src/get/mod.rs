@@ -26,6 +26,7 @@ use bytes::Bytes;
 use codec::Crc32c;
 use env::{BackOff, Clock, Env, Monotonic};
 use futures_util::future::TryFutureExt;
+use proto::limits::BLOCK_BYTES;
 use proto::{BucketName, ErrorCode, Failure, ObjectKey, Remedy, TenantName, TenantTag, wire};
 use tokio::sync::Mutex;
 
@@ -78,7 +79,10 @@ pub struct ObjectStream<E: Env> {
     /// The checksum of the bytes that have arrived.
     crc32c: Crc32c,
     binding: Binding,
-    ended: bool,
+    /// The error that no further attempt can mend.
+    failure: Option<GetError>,
+    /// The stream requests no bytes that lie further than this behind `arrived_to`. It doubles with each part.
+    ahead_bytes: u64,
     retries: Retries,
     /// Number of new plans that were requested although their stripe had arrived.
     refreshes: u32,
@@ -180,6 +184,12 @@ impl<E: Env> ObjectStream<E> {
         self.window = Window::new(Some(lender));
     }
 
+    /// Makes the stream fetch one block first, and more at a time the longer it is read. That suits a reader who may stop at any byte.
+    #[doc(hidden)]
+    pub fn begin_slowly(&mut self) {
+        self.ahead_bytes = 1;
+    }
+
     fn planned(
         session: Arc<Session<E>>,
         tag: TenantTag,
@@ -205,7 +215,8 @@ impl<E: Env> ObjectStream<E> {
             ready: VecDeque::new(),
             crc32c: Crc32c::new(),
             binding: Binding::Free,
-            ended: false,
+            failure: None,
+            ahead_bytes: u64::MAX,
             retries: Retries::default(),
             refreshes: 0,
         })
@@ -253,12 +264,15 @@ impl<E: Env> ObjectStream<E> {
     }
 
     /// Returns the next bytes, in order, and `None` after the last. Dropping the future loses nothing. After an
-    /// error, the stream has ended.
+    /// error, the next call goes on at the same byte, or fails again.
     ///
     /// # Errors
     ///
     /// See [`GetError`]. The bytes that were returned before an error are correct, but incomplete.
     pub async fn next(&mut self) -> Result<Option<Bytes>, GetError> {
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
         let next = self.advance().await;
         match &next {
             Ok(Some(_)) => {
@@ -267,17 +281,24 @@ impl<E: Env> ObjectStream<E> {
                     self.binding = Binding::Version;
                 }
             }
-            Ok(None) | Err(_) => {
-                self.ended = true;
-                self.under_way.clear();
-                self.ready.clear();
+            Ok(None) => {}
+            Err(error) => {
+                self.cancel_fetches();
+                self.retries = Retries::default();
+                if matches!(
+                    error,
+                    GetError::Damaged(_) | GetError::Changed { .. } | GetError::BadRange { .. }
+                ) {
+                    self.failure = Some(error.clone());
+                    self.ready.clear();
+                }
             }
         }
         next
     }
 
     async fn advance(&mut self) -> Result<Option<Bytes>, GetError> {
-        while !self.ended {
+        loop {
             if let Some(piece) = self.take_ready()? {
                 return Ok(Some(piece));
             }
@@ -310,7 +331,6 @@ impl<E: Env> ObjectStream<E> {
                 Err(error) => return Err(error),
             }
         }
-        Ok(None)
     }
 
     /// Prepares another attempt for the front part, which has failed with `error`. Returns an error if no further attempt would
@@ -374,6 +394,7 @@ impl<E: Env> ObjectStream<E> {
             return Err(GetError::Damaged(format!("{length} bytes came for {}", part.length)));
         }
         self.arrived_to = part.start + part.length;
+        self.ahead_bytes = self.ahead_bytes.max(BLOCK_BYTES as u64).saturating_mul(2);
         self.offered_at = Some(self.session.env.clock().now());
         if self.arrived_to >= self.range.end {
             // A slow reader may keep the last part for long, so the memory for further stripes goes back now.
@@ -408,8 +429,12 @@ impl<E: Env> ObjectStream<E> {
         };
         let stripes_max = self.window.stripes_for_reader(reader_took);
         let mut held_bytes: u64 = self.under_way.iter().map(|part| part.memory.fetched_bytes).sum();
-        while self.under_way.len() < stripes_max {
-            let Some((piece, length)) = self.plan.next(self.fetched_to..self.range.end) else { break };
+        // Nodes read whole blocks.
+        let horizon =
+            self.arrived_to.saturating_add(self.ahead_bytes).checked_next_multiple_of(BLOCK_BYTES as u64);
+        let end = horizon.map_or(self.range.end, |horizon| horizon.min(self.range.end));
+        while self.under_way.len() < stripes_max && self.fetched_to < end {
+            let Some((piece, length)) = self.plan.next(self.fetched_to..end) else { break };
             let memory = piece.footprint();
             // The stream needs one part to make progress, and waits for its memory. It reads ahead only if memory is to spare.
             if self.under_way.is_empty() {

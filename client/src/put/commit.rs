@@ -15,6 +15,7 @@ use proto::{Epoch, ErrorCode, Failure, GroupId, Timestamp, Version, wire};
 
 use super::extent::slots_missing;
 use super::{Attempt, Body, LeaseOrigin, Put};
+use crate::doubts::Intent;
 use crate::error::{Error, PutError};
 use crate::group::Group;
 use crate::object::Receipt;
@@ -24,7 +25,11 @@ const STALE_COMMITS_MAX: u32 = 4;
 
 impl<E: Env> Put<'_, E> {
     /// Makes the object visible. A short object is written again if too many of its slots have moved.
-    pub(super) async fn commit(&self, mut body: Body) -> Result<(Receipt, wire::Versioning), PutError> {
+    pub(super) async fn commit(
+        &self,
+        intent: Intent,
+        mut body: Body,
+    ) -> Result<(Receipt, wire::Versioning), PutError> {
         loop {
             let call = wire::CommitObject {
                 precondition: self.options.precondition.to_wire(),
@@ -39,7 +44,7 @@ impl<E: Env> Put<'_, E> {
             };
             // The S3 metadata is copied only if a second attempt may need it.
             let facts = if body.retained.is_some() { call.s3.clone() } else { None };
-            let error = match self.send(call, &mut body.extents).await {
+            let error = match self.send(Some(&intent), call, &mut body.extents).await {
                 Ok(reply) => return Ok((receipt(&reply, &body), reply.versioning())),
                 Err(error) => error,
             };
@@ -68,19 +73,20 @@ impl<E: Env> Put<'_, E> {
     }
 
     /// Commits the extents. When that is refused because slots of a group moved, the client commits again and names these slots as
-    /// missing, as long as enough slots remain.
+    /// missing, as long as enough slots remain. The parts of a slow put have no intent, since they change nothing visible.
     pub(super) async fn send(
         &self,
+        intent: Option<&Intent>,
         call: wire::CommitObject,
         extents: &mut [wire::Extent],
     ) -> Result<wire::CommitObjectReply, PutError> {
         // No slot can move under a commit without extents, so it needs no copy.
         if extents.is_empty() {
-            return self.session.ask_within(call, self.idle.limit).await.map_err(commit_error);
+            return self.send_once(intent, call).await.map_err(commit_error);
         }
         for _ in 0..STALE_COMMITS_MAX {
             let call = wire::CommitObject { extents: extents.to_vec(), ..call.clone() };
-            match self.session.ask_within(call, self.idle.limit).await {
+            match self.send_once(intent, call).await {
                 Err(Error::Refused(failure)) if failure.code == ErrorCode::StaleEpoch => {
                     self.mark_moved(extents, &failure).await?;
                 }
@@ -88,6 +94,15 @@ impl<E: Env> Put<'_, E> {
             }
         }
         Err(PutError::PlacementChanged(Failure::new(ErrorCode::StaleEpoch, "groups kept changing")))
+    }
+
+    async fn send_once(
+        &self,
+        intent: Option<&Intent>,
+        call: wire::CommitObject,
+    ) -> Result<wire::CommitObjectReply, Error> {
+        let Some(intent) = intent else { return self.session.ask_within(call, self.idle.limit).await };
+        self.session.send_change(intent.clone(), call, &mut Vec::new(), self.idle.limit).await
     }
 
     /// Adds the slots that moved since their extent was written to the missing slots of the extent.
@@ -141,7 +156,7 @@ fn new_lease_may_help(error: &PutError, lease_origin: LeaseOrigin) -> bool {
 }
 
 /// Converts the error of a commit. Callers must be able to tell a refusal from an unknown outcome.
-pub(crate) fn commit_error(error: Error) -> PutError {
+pub fn commit_error(error: Error) -> PutError {
     match error {
         Error::Refused(failure) if failure.code == ErrorCode::PreconditionFailed => {
             PutError::PreconditionFailed(failure)

@@ -45,13 +45,14 @@ use proto::{BucketName, CommandId, ObjectKey, TenantName, wire};
 
 use crate::bucket::Bucket;
 use crate::copying::{Purpose, Stored};
+use crate::doubts::{Effect, Intent, commit_of};
 use crate::error::{PutError, SourceError};
 use crate::memory::Lender;
 use crate::object::Receipt;
 use crate::options::PutOptions;
 use crate::session::Session;
 use crate::source::{Idle, Source};
-pub(crate) use commit::commit_error;
+pub use commit::commit_error;
 use parts::Parts;
 
 /// One put.
@@ -168,10 +169,20 @@ impl<'a, E: Env> Put<'a, E> {
     {
         let mut body = self.store(source, Attempt::First, parts.as_mut()).await?;
         body.facts = self.within_idle_limit(async { Ok(facts.await?) }).await?;
+        let mut intent = self.intent(&body);
+        if parts.as_ref().is_some_and(Parts::is_resumable) {
+            // The source is only the rest of the object. A repeat resumes the upload, and so learns of its completion.
+            intent = intent.without_result();
+        }
+        let earlier = self.session.earlier(&intent, self.idle.limit).await.map_err(commit_error)?;
+        if let Some(first) = earlier.reply.as_ref().and_then(commit_of) {
+            // The first attempt has stored the object. The bytes of this one are dropped like those of a put that has failed.
+            return Ok(Box::pin(parts::receipt_of_repeat(&self, &first, &body)).await);
+        }
         match parts.filter(Parts::has_upload) {
             // The put has committed parts, or continues an upload. Few puts get here, so the others need no room for this future.
-            Some(parts) => Box::pin(parts.complete(&self, body)).await,
-            None => self.commit(body).await,
+            Some(parts) => Box::pin(parts.complete(&self, intent, body)).await,
+            None => self.commit(intent, body).await,
         }
     }
 
@@ -184,6 +195,23 @@ impl<'a, E: Env> Put<'a, E> {
         let put = Self { purpose, ..self };
         let Body { inline, extents, size, crc32c, .. } = put.store(source, Attempt::First, None).await?;
         Ok(Stored { inline, extents, size, crc32c })
+    }
+
+    /// The intent by which a repeat of this put is recognised.
+    fn intent(&self, body: &Body) -> Intent {
+        let PutOptions { content_type, user_metadata, precondition, .. } = &self.options;
+        let no_facts = wire::S3Facts::default();
+        let facts = body.facts.as_ref().unwrap_or(&no_facts);
+        // Each attempt encrypts with another key, so only the checksum of the plain bytes is the same.
+        let crc32c = body.crc32c.to_be_bytes();
+        let checksum = if facts.encryption.is_some() { &facts.checksum[..] } else { &crc32c };
+        let metadata =
+            (content_type, user_metadata, &facts.tags, &facts.headers, &facts.storage_class, facts.lock);
+        let details = ("put", body.size, checksum, metadata, precondition);
+        let intent =
+            Intent::new(self.tenant, self.bucket, Some(self.key), Effect::of_put(*precondition), details);
+        // A repeated part replaces the first one. Without a checksum, other bytes would pass for the same ones.
+        if self.part.is_some() || checksum.is_empty() { intent.without_result() } else { intent }
     }
 
     fn part_of(&self) -> Option<wire::PartOf> {

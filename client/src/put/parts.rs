@@ -13,13 +13,15 @@ use std::time::Duration;
 use env::{Clock, Env, Monotonic};
 use proto::limits::{GRANT_MS, PARTS_MAX, UPLOAD_MS};
 use proto::prost::Message;
-use proto::{CommandId, ErrorCode, ExtentId, Level, Timestamp, Version, wire};
+use proto::{CommandId, ErrorCode, ExtentId, Level, ObjectKey, Timestamp, Version, wire};
 
 use super::back_references::ObjectFacts;
 use super::extent::slots_missing;
 use super::owner::Owner;
 use super::span::Span;
 use super::{Body, Put, commit_error};
+use crate::bucket::Bucket;
+use crate::doubts::Intent;
 use crate::error::{Error, PutError};
 use crate::object::Receipt;
 use crate::session::Session;
@@ -134,6 +136,10 @@ impl<'a, E: Env> Parts<'a, E> {
 
     pub(super) fn has_upload(&self) -> bool {
         self.upload.id().is_some()
+    }
+
+    pub(super) fn is_resumable(&self) -> bool {
+        matches!(self.upload, Upload::Resumable { .. })
     }
 
     fn next_number(&self) -> u32 {
@@ -252,7 +258,7 @@ impl<'a, E: Env> Parts<'a, E> {
             part: self.upload.id().map(|upload| wire::PartOf { upload: upload.to_wire(), number }),
             ..put.new_commit()
         };
-        let reply = match put.send(call, &mut body.extents).await {
+        let reply = match put.send(None, call, &mut body.extents).await {
             Ok(reply) => reply,
             // A part is not visible. So the key is unchanged, whether this commit was applied or not.
             Err(PutError::Unknown(error)) => return Err(PutError::Service(Error::Unavailable(error))),
@@ -274,6 +280,7 @@ impl<'a, E: Env> Parts<'a, E> {
     pub(super) async fn complete(
         mut self,
         put: &Put<'_, E>,
+        intent: Intent,
         mut body: Body,
     ) -> Result<(Receipt, wire::Versioning), PutError> {
         let total = Span { bytes: body.size, crc32c: body.crc32c };
@@ -293,7 +300,11 @@ impl<'a, E: Env> Parts<'a, E> {
             precondition: put.options.precondition.to_wire(),
             s3: Some(body.facts.take().unwrap_or_default()),
         };
-        let reply = put.session.ask_within(call, put.idle.limit).await.map_err(commit_error)?;
+        let reply = put
+            .session
+            .send_change(intent, call, &mut Vec::new(), put.idle.limit)
+            .await
+            .map_err(commit_error)?;
         let object = reply.object.ok_or_else(|| Error::odd_reply("complete-upload"))?;
         if let Some(owner) = &mut self.owner {
             owner.note_completed();
@@ -315,6 +326,38 @@ impl<'a, E: Env> Parts<'a, E> {
         };
         bring_up_to_date(put, &mut receipt, object.versioning()).await;
         Ok((receipt, object.versioning()))
+    }
+}
+
+/// The receipt for a put whose first attempt has had the reply `first`.
+pub(super) async fn receipt_of_repeat<E: Env>(
+    put: &Put<'_, E>,
+    first: &wire::CommitObjectReply,
+    body: &Body,
+) -> (Receipt, wire::Versioning) {
+    let mut receipt = Receipt {
+        version: Version(first.version),
+        size: body.size,
+        crc32c: body.crc32c,
+        modified: Timestamp::from_millis(first.modified_ms),
+        tolerates: first.tolerance.unwrap_or_default().into(),
+        below_policy: false,
+        slots_missing: 0,
+    };
+    bring_up_to_date(put, &mut receipt, first.versioning()).await;
+    (receipt, first.versioning())
+}
+
+impl<E: Env> Bucket<E> {
+    /// Gives the receipt of a completed upload the tolerance that its object has now.
+    #[doc(hidden)]
+    pub async fn bring_up_to_date(
+        &self,
+        key: &ObjectKey,
+        receipt: &mut Receipt,
+        versioning: wire::Versioning,
+    ) {
+        bring_up_to_date(&Put::new(self, key, Default::default()), receipt, versioning).await;
     }
 }
 

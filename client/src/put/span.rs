@@ -5,13 +5,17 @@ use codec::join_checksums;
 
 /// The length and the CRC-32C of consecutive bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Span {
-    pub(crate) bytes: u64,
-    pub(crate) crc32c: u32,
+pub struct Span {
+    /// The length.
+    pub bytes: u64,
+    /// The CRC-32C.
+    pub crc32c: u32,
 }
 
 impl Span {
-    pub(crate) fn followed_by(self, next: Self) -> Self {
+    /// The span of these bytes and the next ones.
+    #[must_use]
+    pub fn followed_by(self, next: Self) -> Self {
         Self { bytes: self.bytes + next.bytes, crc32c: join_checksums(self.crc32c, next.crc32c, next.bytes) }
     }
 
@@ -23,7 +27,7 @@ impl Span {
 
     /// The tag of a part of a resumable upload, which the cluster keeps in place of an MD5. A completion names the tags, so a late
     /// commit of a crashed process cannot change the object.
-    pub(crate) fn tag(self, offset: u64) -> Bytes {
+    pub fn tag(self, offset: u64) -> Bytes {
         let offset = offset.to_le_bytes();
         let crc32c = self.crc32c.to_le_bytes();
         // A tag has the 16 bytes of an MD5, which leaves room for only the low half of the length.
@@ -32,7 +36,7 @@ impl Span {
     }
 
     /// The checksum in a tag.
-    pub(crate) fn checksum_in(tag: &[u8]) -> Option<u32> {
+    pub fn checksum_in(tag: &[u8]) -> Option<u32> {
         let bytes = tag.get(8..12)?;
         bytes.try_into().ok().map(u32::from_le_bytes)
     }

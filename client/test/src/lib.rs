@@ -65,12 +65,27 @@ impl std::fmt::Debug for Error {
 
 /// A running cluster with the profile `rs-4-2`, the tenant `demo`, and the empty bucket `files`.
 ///
-/// Dropping it kills the daemons and removes their data, also during a panic. So does the end of the test's process.
+/// Dropping it kills the daemons and removes their data, also during a panic. So does the end of the test's process,
+/// even by SIGKILL to its process group.
 #[derive(Debug)]
 pub struct TestCluster {
     cluster: Cluster,
     bucket: Bucket,
     supervisor: Supervisor,
+}
+
+/// The S3 gateway of a test cluster, and an access key with all rights of the tenant: see [`TestCluster::start_gateway`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Gateway {
+    /// The URL, such as `http://127.0.0.1:40123`. Requests name the bucket in their path.
+    pub endpoint: String,
+    /// The region in signatures.
+    pub region: String,
+    /// The id of the access key.
+    pub access_key_id: String,
+    /// Its secret.
+    pub secret_access_key: String,
 }
 
 impl TestCluster {
@@ -119,8 +134,7 @@ impl TestCluster {
     }
 
     /// Kills daemons with SIGKILL, and waits until they are gone: `rack-1` to `rack-3`, `node-1` to `node-6`, `meta-1` to `meta-3`,
-    /// `nodes`, `metas` or `all`. A rack has two storage nodes. Without one rack, all objects can be read, but only those of
-    /// up to 64 KiB can be put.
+    /// `nodes`, `metas` or `all`. A rack has two storage nodes. Without one rack, all objects can still be read and put.
     ///
     /// # Errors
     ///
@@ -151,9 +165,63 @@ impl TestCluster {
         })?
     }
 
+    /// Stops daemons with SIGSTOP. Unlike killed ones, they keep their connections, so calls wait for them until their time is over.
+    /// The names are those of [`kill`](Self::kill).
+    ///
+    /// # Errors
+    ///
+    /// When the name selects no daemon, or `cadoled` is older than 0.5.0.
+    pub async fn pause(&self, daemons: &str) -> Result<(), Error> {
+        self.run(&["pause", "--", daemons]).await.map(drop)
+    }
+
+    /// Lets paused daemons go on. They may need some seconds until they serve again.
+    ///
+    /// # Errors
+    ///
+    /// As [`pause`](Self::pause).
+    pub async fn resume(&self, daemons: &str) -> Result<(), Error> {
+        self.run(&["resume", "--", daemons]).await.map(drop)
+    }
+
+    /// The name of the metadata server that leads, such as `meta-2`. This waits for an election.
+    ///
+    /// # Errors
+    ///
+    /// When no server leads within 30 seconds.
+    pub async fn leader(&self) -> Result<String, Error> {
+        let status = self.operator().await?.client().admin().status().await.map_err(cadole::Error::from)?;
+        Ok(format!("meta-{}", status.leader_id))
+    }
+
+    /// Starts the S3 gateway `s3-1`, unless it runs. The library needs a gateway for [encryption](Bucket::set_encryption), too.
+    ///
+    /// # Errors
+    ///
+    /// When the program `cadole-s3` does not lie beside `cadoled`, or `cadoled` is older than 0.5.0.
+    pub async fn start_gateway(&self) -> Result<Gateway, Error> {
+        self.run(&["gateway"]).await?;
+        let variables = std::fs::read_to_string(self.directory().join("s3-1/env")).map_err(failed)?;
+        let value = |name: &str| {
+            let found =
+                variables.split_whitespace().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
+            found.map(str::to_owned).ok_or_else(|| failed(format!("the settings of the gateway lack {name}")))
+        };
+        Ok(Gateway {
+            endpoint: value("AWS_ENDPOINT_URL")?,
+            region: value("AWS_DEFAULT_REGION")?,
+            access_key_id: value("AWS_ACCESS_KEY_ID")?,
+            secret_access_key: value("AWS_SECRET_ACCESS_KEY")?,
+        })
+    }
+
+    async fn operator(&self) -> Result<Cluster, Error> {
+        Ok(Cluster::connect(read_config(&self.directory().join("clusterctl.toml"))?).await?)
+    }
+
     /// Waits until the leader counts the running nodes and their disks as up. Until then, it offers them to no put.
     async fn await_nodes(&self, running: &[&str]) -> Result<(), Error> {
-        let operator = Cluster::connect(read_config(&self.directory().join("clusterctl.toml"))?).await?;
+        let operator = self.operator().await?;
         let is_awaited =
             |node: u32, health| health != wire::Health::Up && running.contains(&&*format!("node-{node}"));
         // The health of a disk does not include that of its node.
@@ -181,7 +249,13 @@ impl TestCluster {
         if output.status.success() {
             Ok(String::from_utf8_lossy(&output.stdout).into_owned())
         } else {
-            Err(failed(String::from_utf8_lossy(&output.stderr).trim()))
+            let said = String::from_utf8_lossy(&output.stderr);
+            let is_old = said.contains("unrecognized subcommand");
+            Err(if is_old {
+                failed(format!("it is older than 0.5.0; {HOW_TO_GET}"))
+            } else {
+                failed(said.trim())
+            })
         }
     }
 }
@@ -202,7 +276,8 @@ impl Supervisor {
             format!("cadole-test-{}-{}-{nanos}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
         let directory = std::path::absolute(std::env::temp_dir().join(name)).map_err(failed)?;
         let mut command = dev(&program, &directory);
-        command.args(["--temporary", "--base-port=0", "--disks=1"]);
+        // With two disks each, the nodes of two racks have room for all shards of an object.
+        command.args(["--temporary", "--base-port=0", "--disks=2"]);
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let child = child.map_err(|reason| Error::Missing { program: program.clone(), reason })?;
         let mut supervisor = Self { program, directory, child };

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use proto::wire::request::Call;
 use proto::wire::response;
-use proto::{Detail, ErrorCode, Failure, Request, Role, Timestamp, calls, wire};
+use proto::{Detail, ErrorCode, Failure, Remedy, Request, Role, Timestamp, calls, wire};
 use tracing::debug;
 
 use super::caller::{CallError, Caller, Reply, Target};
@@ -15,7 +15,7 @@ use super::checkpoints::Checkpoints;
 use super::followers::Followers;
 use super::successor::search_after;
 use crate::net::{Expect, NetError};
-use crate::{BackOff, Clock, Env, Lock, Monotonic};
+use crate::{BackOff, Clock, Env, Lock, Monotonic, Net};
 
 /// Time limit of the first attempt. The limit grows each time that a server does not answer within it.
 const ATTEMPT_MIN: Duration = Duration::from_secs(3);
@@ -84,10 +84,36 @@ impl<E: Env> Leader<E> {
     pub async fn call(&self, call: Call, timeout: Duration) -> Result<Reply, CallError> {
         // This future holds several requests and replies. Unboxed, it would be part of the future of every caller, and their
         // copies overflow the stack in an unoptimised program.
-        Box::pin(self.call_until_answered(call, timeout)).await
+        Box::pin(self.call_until_answered(call, timeout, &mut Attempts::default())).await
     }
 
-    async fn call_until_answered(&self, call: Call, timeout: Duration) -> Result<Reply, CallError> {
+    /// Like [`ask`](Self::ask), for a command. Also returns whether its outcome is in doubt: after some refusals, an earlier
+    /// attempt that got no answer may still be carried out.
+    pub async fn ask_change<R: Request>(
+        &self,
+        request: R,
+        timeout: Duration,
+    ) -> (Result<R::Reply, CallError>, bool) {
+        let mut attempts = Attempts::default();
+        let answer = Box::pin(self.call_until_answered(request.into_call(), timeout, &mut attempts)).await;
+        let error = match answer {
+            Ok(reply) => return (reply.of::<R>().map(|(reply, _)| reply), false),
+            Err(error) => error,
+        };
+        let is_in_doubt = match error.code() {
+            // Each other attempt gets this refusal, too.
+            Some(ErrorCode::PreconditionFailed | ErrorCode::StaleEpoch | ErrorCode::CommandExpired) => false,
+            _ => attempts.unanswered || matches!(error.remedy(), Remedy::Retry | Remedy::FindLeader),
+        };
+        (Err(error), is_in_doubt)
+    }
+
+    async fn call_until_answered(
+        &self,
+        call: Call,
+        timeout: Duration,
+        attempts: &mut Attempts,
+    ) -> Result<Reply, CallError> {
         let clock = self.caller.env().clock();
         let deadline = clock.now().after(timeout);
         if let Some(answer) = self.ask_follower(&call, timeout).await {
@@ -97,12 +123,16 @@ impl<E: Env> Leader<E> {
         if let Some(address) = holder {
             return self.call_only(address, call, timeout).await;
         }
-        let mut attempts = Attempts::default();
         let mut last: Option<(String, CallError)> = None;
+        let mut renewals = self.caller.env().net().renewals();
         loop {
             let left = deadline.since(clock.now());
             if left.is_zero() {
                 return Err(match last {
+                    // The last attempt had only a part of the time.
+                    Some((_, CallError::TimedOut { address, call, .. })) => {
+                        CallError::TimedOut { address, call, after: timeout }
+                    }
                     Some((server, error)) if attempts.unanswered => as_unavailable(&server, error),
                     Some((_, error)) => error,
                     None => self.timed_out(&call, timeout),
@@ -131,6 +161,10 @@ impl<E: Env> Leader<E> {
                     // The errors of the earlier attempts say more.
                     let is_rest = limit < ATTEMPT_MIN && matches!(error, CallError::TimedOut { .. });
                     let next = attempts.after(&address, &error, servers);
+                    if next == Next::GiveUp && self.has_new_certificate(&error, &mut renewals).await {
+                        attempts.refusals.clear();
+                        continue;
+                    }
                     if next == Next::GiveUp {
                         self.check_time(&target, &error, deadline).await;
                         return Err(attempts.final_error(&call, error));
@@ -154,6 +188,18 @@ impl<E: Env> Leader<E> {
                 clock.sleep(pause.min(deadline.since(clock.now()))).await;
             }
         }
+    }
+
+    /// Whether the error refuses a certificate that has been replaced since `renewals` were counted. An operator puts the new files
+    /// in place before the old certificate is revoked, so a refusal is the moment to look for them.
+    async fn has_new_certificate(&self, error: &CallError, renewals: &mut u64) -> bool {
+        let is_untrusted = matches!(error, CallError::Net { error: NetError::Untrusted { .. }, .. });
+        if !is_untrusted && error.code() != Some(ErrorCode::Forbidden) {
+            return false;
+        }
+        let net = self.caller.env().net();
+        net.look_for_certificate().await;
+        std::mem::replace(renewals, net.renewals()) != *renewals
     }
 
     /// Sends `request` to the leader, as [`call`](Self::call) does, and waits for its reply.

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use proto::calls::{self, Service};
 use proto::limits::{ACCESS_KEY_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use proto::wire::request::Call;
 use proto::wire::response;
-use proto::{ClusterId, ErrorCode, Failure, Identity, Request, Serial, frame, wire};
+use proto::{ClusterId, Confinement, ErrorCode, Failure, Identity, Request, Serial, frame, wire};
 use tokio::sync::watch;
 use tracing::{Instrument, debug, info_span, warn};
 
@@ -81,6 +82,19 @@ pub trait Handler<E: Env>: Clone + Send + Sync + 'static {
     /// Answers one request. The future is dropped at the deadline of the request, or when the connection is
     /// lost.
     fn handle(&self, incoming: Incoming<E>) -> impl Future<Output = Result<Answer, Failure>> + Send;
+
+    /// Like [`handle`](Self::handle), for a peer whose confined certificate allows the call. A service that does not know about
+    /// confinement refuses such peers.
+    fn handle_confined(
+        &self,
+        _incoming: Incoming<E>,
+        _confinement: Confinement,
+    ) -> impl Future<Output = Result<Answer, Failure>> + Send {
+        std::future::ready(Err(Failure::new(
+            ErrorCode::Forbidden,
+            "this service takes no limited certificates",
+        )))
+    }
 
     /// Learns that a connection of this peer was lost or closed. The peer may have other connections.
     fn disconnected(&self, _peer: &Identity) {}
@@ -240,7 +254,13 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
         let result = match self.parse(request, recv, origin, greeted) {
             Ok(incoming) => {
                 let timeout = incoming.timeout;
-                let work = Box::pin(self.handler.handle(incoming)).instrument(trace);
+                let work: BoxFuture<'_, _> = match self.connection.peer_confinement() {
+                    None => Box::pin(self.handler.handle(incoming)),
+                    Some(confinement) => {
+                        Box::pin(self.handler.handle_confined(incoming, confinement.clone()))
+                    }
+                };
+                let work = work.instrument(trace);
                 let late =
                     |Elapsed| Err(Failure::new(ErrorCode::DeadlineExceeded, "the request's time is over"));
                 clock.timeout(timeout, work).await.unwrap_or_else(late)
@@ -276,7 +296,7 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
         Greeted { cluster: peer_cluster, software: peer_software }: Greeted,
     ) -> Result<Incoming<E>, Failure> {
         let refuse = |code, text: &str| Err(Failure::new(code, text));
-        let Some(call) = request.call else {
+        let Some(mut call) = request.call else {
             return refuse(ErrorCode::InvalidRequest, UNKNOWN_CALL);
         };
         if request.timeout_ms == 0 || request.timeout_ms > calls::timeout_ms_max(&call) {
@@ -289,8 +309,7 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
         // The cluster may have reached another level since the greeting.
         self.local.accept(&peer_software, peer.role())?;
         let peer_serial = self.connection.peer_serial().clone();
-        let allowed =
-            self.local.trust().check(&peer, &peer_serial).and_then(|()| calls::authorize(&peer, &call));
+        let allowed = self.authorize(&mut call);
         self.count(calls::rule(&call).name, allowed.is_err());
         if let Err(failure) = allowed {
             warn!(error = %failure, "call refused");
@@ -313,6 +332,17 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
         let timeout = Duration::from_millis(request.timeout_ms);
         let payload = Payload::new(recv, request.payload_bytes, origin);
         Ok(Incoming { peer, peer_serial, peer_cluster, peer_software, access_key, call, timeout, payload })
+    }
+
+    /// Checks that the peer's certificate is not revoked, and that its role and its limits allow the call.
+    fn authorize(&self, call: &mut Call) -> Result<(), Failure> {
+        let peer = self.connection.peer();
+        self.local.trust().check(peer, self.connection.peer_serial())?;
+        calls::authorize(peer, call)?;
+        match self.connection.peer_confinement() {
+            Some(confinement) => confinement.admit(call),
+            None => Ok(()),
+        }
     }
 
     /// Counts for the audit all forbidden calls and all calls of operators. Metadata servers call all the time, so only their

@@ -186,8 +186,10 @@ impl StreamDecryptor {
     /// Takes bytes of a stream of `size` stored bytes, and returns the number of bytes that it has written to `plain`. Only a
     /// segment that spans two pieces is copied.
     fn open(&mut self, mut stored: &[u8], size: u64, plain: &mut [u8]) -> Result<usize, NotAuthentic> {
+        #[cfg_attr(not(feature = "aws-lc"), expect(clippy::infallible_destructuring_match))]
         let key = match &self.key {
             StreamKey::Segments(key) => key,
+            #[cfg(feature = "aws-lc")]
             StreamKey::Counter(key) => {
                 let plain = &mut plain[..stored.len()];
                 plain.copy_from_slice(stored);

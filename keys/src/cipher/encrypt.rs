@@ -48,6 +48,7 @@ impl<S: Source> Source for Encrypted<S> {
         if let Some(encryptor) = &mut self.encryptor {
             encryptor.input.progress = Some(counter.clone());
         }
+        self.source.count_progress_in(counter);
     }
 }
 
@@ -81,8 +82,10 @@ impl Encryptor {
         source: &mut impl Source,
         max: usize,
     ) -> Result<Option<Bytes>, SourceError> {
+        #[cfg_attr(not(feature = "aws-lc"), expect(clippy::infallible_destructuring_match))]
         let key = match &self.key {
             StreamKey::Segments(key) => key,
+            #[cfg(feature = "aws-lc")]
             StreamKey::Counter(key) => {
                 let Some(mut piece) = source.read(max).await?.map(Vec::from) else { return Ok(None) };
                 key.apply(self.stored.start, &mut piece);

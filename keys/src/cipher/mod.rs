@@ -8,10 +8,12 @@
 //!
 //! The cluster knows only stored sizes, and S3 clients see only plain `sizes`. `docs/internals/formats.md` specifies the bytes.
 
+#[cfg(feature = "aws-lc")]
 mod counter;
 mod decrypt;
 mod encrypt;
 mod error;
+mod gcm;
 mod parts;
 mod segments;
 mod sizes;
@@ -19,14 +21,11 @@ mod sizes;
 use std::fmt;
 use std::ops::Range;
 
-use bytes::Bytes;
 use client::Source;
-use md5::{Digest, Md5};
 use proto::wire::{Encryption, S3Facts};
 
 use crate::key_id::KeyId;
 use crate::secret_key::SecretKey;
-use counter::CounterKey;
 pub use decrypt::{Decryptor, StreamDecryptor};
 pub use encrypt::Encrypted;
 pub(crate) use encrypt::Encryptor;
@@ -53,8 +52,9 @@ impl CustomerKey {
     }
 
     /// The MD5 of the key, by which requests and responses identify it.
-    pub fn md5(&self) -> Bytes {
-        Md5::digest(self.0.0).to_vec().into()
+    #[cfg(feature = "md5")]
+    pub fn md5(&self) -> bytes::Bytes {
+        <md5::Md5 as md5::Digest>::digest(self.0.0).to_vec().into()
     }
 }
 
@@ -73,8 +73,9 @@ pub struct Cipher {
 
 /// The key of one stream.
 enum StreamKey {
-    Counter(Box<CounterKey>),
-    Segments(SegmentKey),
+    #[cfg(feature = "aws-lc")]
+    Counter(Box<counter::CounterKey>),
+    Segments(Box<SegmentKey>),
 }
 
 impl Cipher {
@@ -136,11 +137,12 @@ impl Cipher {
     }
 
     fn stream_key(&self, salt: u64) -> StreamKey {
-        if self.is_authenticated() {
-            StreamKey::Segments(SegmentKey::new(&self.key, salt))
-        } else {
-            StreamKey::Counter(Box::new(CounterKey::new(&self.key, salt)))
+        // Without this feature, no keychain opens the key of such an object.
+        #[cfg(feature = "aws-lc")]
+        if !self.is_authenticated() {
+            return StreamKey::Counter(Box::new(counter::CounterKey::new(&self.key, salt)));
         }
+        StreamKey::Segments(Box::new(SegmentKey::new(&self.key, salt)))
     }
 }
 

@@ -8,13 +8,12 @@
 //! The key binds a segment to its stream, the number to its place, and the flag shows a cut. The tag counts towards the 64 KiB, so
 //! the segments of a stream end where its shards end.
 
-use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
-
 use super::NotAuthentic;
-use crate::secret_key::{SecretKey, infallible};
+pub(super) use super::gcm::TAG_BYTES;
+use super::gcm::{Gcm, Nonce};
+use crate::secret_key::SecretKey;
 
 pub(super) const FULL_BYTES: usize = 64 << 10;
-pub(super) const TAG_BYTES: usize = 16;
 pub(super) const PLAIN_BYTES: usize = FULL_BYTES - TAG_BYTES;
 /// The stored size of each segment but the last.
 pub const SEGMENT_BYTES: u64 = FULL_BYTES as u64;
@@ -29,30 +28,23 @@ pub(super) fn plain_size(stored: u64) -> u64 {
 }
 
 /// The key of one stream. `offset` is always the stored offset of a segment in the stream.
-pub(super) struct SegmentKey(LessSafeKey);
+pub(super) struct SegmentKey(Gcm);
 
 impl SegmentKey {
     pub(super) fn new(object_key: &SecretKey, salt: u64) -> Self {
-        Self(object_key.derive(&[b"stream", &salt.to_be_bytes()]).aead())
+        Self(Gcm::new(&object_key.derive(&[b"stream", &salt.to_be_bytes()])))
     }
 
     /// Fills `segment`, which is longer than `plain` by a tag.
     pub(super) fn seal(&self, offset: u64, is_last: bool, plain: &[u8], segment: &mut [u8]) {
         let (text, tag) = segment.split_at_mut(plain.len());
-        infallible(self.0.seal_out_of_place_scatter(
-            nonce(offset, is_last),
-            Aad::empty(),
-            plain,
-            text,
-            &[],
-            tag,
-        ));
+        self.0.seal(nonce(offset, is_last), plain, text, tag);
     }
 
     /// `segment` has the plain bytes, and room for the tag.
     pub(super) fn seal_in_place(&self, offset: u64, is_last: bool, segment: &mut [u8]) {
         let (text, tag) = segment.split_at_mut(segment.len() - TAG_BYTES);
-        infallible(self.0.seal_in_place_scatter(nonce(offset, is_last), Aad::empty(), text, &[], tag));
+        self.0.seal_in_place(nonce(offset, is_last), text, tag);
     }
 
     /// Writes the plain bytes to the front of `plain`, and returns their number.
@@ -65,17 +57,17 @@ impl SegmentKey {
     ) -> Result<usize, NotAuthentic> {
         let (text, tag) = segment.split_last_chunk::<TAG_BYTES>().ok_or(NotAuthentic::Segment)?;
         let plain = &mut plain[..text.len()];
-        self.0
-            .open_separate_gather(nonce(offset, is_last), Aad::empty(), text, tag, plain)
-            .map_err(|_| NotAuthentic::Segment)?;
+        if !self.0.open(nonce(offset, is_last), text, tag, plain) {
+            return Err(NotAuthentic::Segment);
+        }
         Ok(text.len())
     }
 }
 
 fn nonce(offset: u64, is_last: bool) -> Nonce {
     assert!(offset.is_multiple_of(SEGMENT_BYTES), "no segment begins at {offset}");
-    let mut nonce = [0; NONCE_LEN];
+    let mut nonce = Nonce::default();
     nonce[3..11].copy_from_slice(&(offset / SEGMENT_BYTES).to_be_bytes());
     nonce[11] = u8::from(is_last);
-    Nonce::assume_unique_for_key(nonce)
+    nonce
 }

@@ -75,6 +75,11 @@ impl SealingKeyRing {
         Self { keys: Arc::new(keys.into()), opens_retired: false }
     }
 
+    /// The ring of a service, which has no sealing key.
+    pub(crate) fn empty() -> Self {
+        Self { keys: Arc::default(), opens_retired: false }
+    }
+
     /// Parses the content of a sealing key file.
     ///
     /// # Errors

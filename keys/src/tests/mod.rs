@@ -7,12 +7,12 @@ use std::collections::VecDeque;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use env::Rng;
 use md5::{Digest, Md5};
 use proto::text::hex;
 use proto::wire::{AccessKey, Grant, PartSizes, S3Facts, TenantKey};
+use ring::digest::{SHA256, digest};
 
 use crate::cipher::{Cipher, CustomerKey, Encryptor};
 use crate::secret_key::SecretKey;

@@ -60,6 +60,12 @@ impl KeyReports {
         paths.filter_map(|path| Some(path.strip_prefix(tenant)?.strip_prefix('/')?.to_owned())).collect()
     }
 
+    /// Whether a running gateway answers the requests of services for keys.
+    pub(crate) fn has_deliverer(&self, now: Monotonic) -> bool {
+        let mut reports = self.reports.values().flatten();
+        reports.any(|(at, report)| report.delivers_keys && age_ms(*at, now) <= KEY_REPORT_LIFE_MS)
+    }
+
     /// The running gateways that report other keys than this one.
     pub(crate) fn lacking(&self, key: u64, now: Monotonic) -> Vec<String> {
         let lacks = |(at, report): &(_, wire::ReportSealingKeys)| {

@@ -6,6 +6,7 @@ pub mod duplicate_nodes;
 pub(crate) mod flapping;
 pub(crate) mod history;
 pub(crate) mod key_reports;
+pub(crate) mod key_requests;
 pub mod liveness;
 pub(crate) mod reachability;
 pub(crate) mod slowness;

@@ -45,6 +45,7 @@ impl Ration {
             | Action::Undelete(wire::Undelete { tenant, .. })
             | Action::CompleteUpload(wire::CompleteUpload { tenant, .. })
             | Action::AbortUpload(wire::AbortUpload { tenant, .. })
+            | Action::Withdraw(wire::Withdraw { tenant, .. })
             | Action::DeleteBucket(wire::DeleteBucket { tenant, .. })
             | Action::SetLock(wire::SetLock { tenant, .. })
             | Action::ImportVersions(wire::ImportVersions { tenant, .. }) => tenant,
@@ -96,7 +97,7 @@ mod tests {
         for (actions, expected) in [
             (actions!(CommitObject, CopyObject, CreateUpload, CompleteUpload, AbortUpload), [true; 2]),
             (actions!(SetObjectTags, SetObjectAccess, CreateBucket, ImportVersions, CopyRows), [true; 2]),
-            (actions!(DeleteObject, DeleteObjects, DeleteBucket, Undelete), [true; 2]),
+            (actions!(DeleteObject, DeleteObjects, DeleteBucket, Undelete, Withdraw), [true; 2]),
             (actions!(SetBucket, SetBucketLock, SetLock), [true, false]),
             (
                 actions!(SignChange, BeginTask, Freeze, SetTenant, RegisterNode, ReportWork, AddMember),

@@ -10,7 +10,7 @@ use proto::wire::change_request::Change;
 use proto::wire::command::Action;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
-use proto::{ErrorCode, ExtentId, Failure, Identity, InvalidInput, Role, Timestamp, wire};
+use proto::{ErrorCode, ExtentId, Failure, InvalidInput, Role, Timestamp, wire};
 use state::MetaState;
 use state::features::keys;
 
@@ -72,10 +72,15 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// Adds to a reply the grants for the shards that it names.
-    pub(super) fn add_grants(&self, holder: &Identity, reply: &mut Reply, now: Timestamp) {
+    pub(super) fn add_grants(&self, sender: &Sender, reply: &mut Reply, now: Timestamp) {
+        let holder = &sender.identity;
         let key = || {
             let rules = self.raft.replica().live().state().grant_rules();
-            rules.filter(|_| holder.role() == Role::Tenant).map(|rules| GrantKey::new(&rules.key))
+            let key = GrantKey::new(&rules.filter(|_| holder.role() == Role::Tenant)?.key);
+            match &sender.confinement {
+                Some(confinement) => Some(key.confined_to(confinement)),
+                None => Some(key),
+            }
         };
         let allow_reading = |reply: &mut wire::GetObjectReply| {
             if !reply.extents.is_empty()

@@ -27,6 +27,8 @@ const SHARED_DELETE_KEYS_MAX: usize = 100;
 pub(super) struct Sender {
     pub(super) identity: Identity,
     pub(super) serial: Serial,
+    /// The limits in the certificate. They allow the request.
+    pub(super) confinement: Option<proto::Confinement>,
     /// The access key for which a gateway has sent the request, or nothing.
     pub(super) access_key: String,
     pub(super) party: Party,

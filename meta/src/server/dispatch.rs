@@ -86,6 +86,8 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::ReportSealingKeys(report) => {
                 self.report_sealing_keys(report, &peer).await.map(Reply::ReportSealingKeys)
             }
+            Call::FetchKeys(fetch) => self.fetch_keys(fetch).await.map(Reply::FetchKeys),
+            Call::RelayKeys(relay) => self.relay_keys(relay).await.map(Reply::RelayKeys),
             Call::CountEncrypted(count) => {
                 self.search(|state, kv| census::count(state, kv, &count)).await.map(Reply::CountEncrypted)
             }

@@ -1,4 +1,4 @@
-//! The calls about keys that need the reports of gateways.
+//! The calls about keys that need the reports of gateways, or pass messages between gateways and services.
 
 use env::{Clock, DaemonEnv};
 use proto::limits::REPORTED_KEYS_MAX;
@@ -21,14 +21,39 @@ impl<E: DaemonEnv> ServerState<E> {
             return Err(InvalidInput::new(sentence).into());
         }
         let reply = self.read_linearized(|state| queries::news(state)).await?;
+        let (mut leader_state, now) =
+            (self.leader_state(self.raft.leadership().term), self.env.clock().now());
         if let Identity::Gateway(name) = sender {
-            self.leader_state(self.raft.leadership().term).key_reports.record(
-                name.to_string(),
-                report,
-                self.env.clock().now(),
-            );
+            leader_state.key_reports.record(name.to_string(), report, now);
+        }
+        let has_requests = !leader_state.key_requests.waiting(now).is_empty();
+        Ok(wire::ReportSealingKeysReply { has_requests, ..reply })
+    }
+
+    pub(super) async fn fetch_keys(&self, fetch: wire::FetchKeys) -> Result<wire::FetchKeysReply, Failure> {
+        let mut reply = self.read_linearized(|state| queries::ids_for_services(state, &fetch.tenant)).await?;
+        let (mut leader_state, now) =
+            (self.leader_state(self.raft.leadership().term), self.env.clock().now());
+        reply.has_gateway = leader_state.key_reports.has_deliverer(now);
+        if let Some(request) = fetch.request {
+            // The gateway checks the signature. This check only keeps a tenant out of the room of others.
+            if request.tenant != fetch.tenant {
+                return Err(InvalidInput::new("the request for keys names another tenant").into());
+            }
+            reply.answer = leader_state.key_requests.ask(request, now)?;
         }
         Ok(reply)
+    }
+
+    pub(super) async fn relay_keys(&self, relay: wire::RelayKeys) -> Result<wire::RelayKeysReply, Failure> {
+        self.raft.linearize().await?;
+        let (mut leader_state, now) =
+            (self.leader_state(self.raft.leadership().term), self.env.clock().now());
+        if let Some(answer) = relay.answer {
+            leader_state.key_requests.answer(answer, now);
+            return Ok(wire::RelayKeysReply::default());
+        }
+        Ok(wire::RelayKeysReply { requests: leader_state.key_requests.waiting(now) })
     }
 
     pub(super) async fn list_tenant_keys(&self, after: &str) -> Result<wire::ListTenantKeysReply, Failure> {

@@ -10,7 +10,7 @@ use env::rpc::{Answer, CallError, Caller, Handler, Incoming, Local, Software, Ta
 use env::{Clock, DaemonEnv, Expect, Kvs, Lock, Monotonic, Rng, Rounds, SharedLock, Snapshots, Spawn};
 use proto::calls::{Service as ServiceKind, forbid_overwrite};
 use proto::wire::response::Result as Reply;
-use proto::{ClusterId, ErrorCode, Failure, Identity, MetaId, NodeId, Timestamp, wire};
+use proto::{ClusterId, Confinement, ErrorCode, Failure, Identity, MetaId, NodeId, Timestamp, wire};
 use state::MetaState;
 use state::map::work::assign::Cursors;
 use tokio::sync::Notify;
@@ -23,6 +23,7 @@ use super::silent_puts::SignsOfLife;
 use super::space::SpaceWatch;
 use crate::health::duplicate_nodes::DuplicateNodes;
 use crate::health::key_reports::KeyReports;
+use crate::health::key_requests::KeyRequests;
 use crate::health::liveness::Liveness;
 use crate::leader::tasks::pace::Pace;
 use crate::options::Options;
@@ -109,6 +110,7 @@ pub(super) struct LeaderState {
     /// The time of the last call of each gateway.
     pub(super) gateways: BTreeMap<Identity, Monotonic>,
     pub(super) key_reports: KeyReports,
+    pub(super) key_requests: KeyRequests,
     pub(super) room: Room,
     /// The applied index and the reports from which `room` follows.
     pub(super) room_basis: (u64, placement::Fills),
@@ -133,20 +135,18 @@ impl<E: DaemonEnv> Service<E> {
     pub(super) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::SeqCst)
     }
-}
 
-impl<E: DaemonEnv> Handler<E> for Service<E> {
-    fn service(&self) -> ServiceKind {
-        ServiceKind::Meta
-    }
-
-    async fn handle(&self, mut incoming: Incoming<E>) -> Result<Answer, Failure> {
+    async fn serve(
+        &self,
+        mut incoming: Incoming<E>,
+        confinement: Option<Confinement>,
+    ) -> Result<Answer, Failure> {
         let stopping = || Failure::new(ErrorCode::Unavailable, "this metadata server is stopping");
         let shared = self.shared().ok_or_else(stopping)?;
         let access_key = std::mem::take(&mut incoming.access_key);
         let (party, has_company) = shared.note_request(&incoming.peer, &incoming.call);
         let (identity, serial) = (incoming.peer.clone(), incoming.peer_serial.clone());
-        let sender = Sender { identity, serial, access_key, party, has_company };
+        let sender = Sender { identity, serial, confinement, access_key, party, has_company };
         // Planners may hold this lock for long, and the gateway's next call is as good a sign of life.
         if matches!(sender.identity, Identity::Gateway(_))
             && let Some(mut leader_state) = shared.leader_state.try_lock()
@@ -169,6 +169,24 @@ impl<E: DaemonEnv> Handler<E> for Service<E> {
             result => result?,
         };
         Ok(shared.complete(result, &sender, shared.cluster_time_ms()))
+    }
+}
+
+impl<E: DaemonEnv> Handler<E> for Service<E> {
+    fn service(&self) -> ServiceKind {
+        ServiceKind::Meta
+    }
+
+    fn handle(&self, incoming: Incoming<E>) -> impl Future<Output = Result<Answer, Failure>> + Send {
+        self.serve(incoming, None)
+    }
+
+    fn handle_confined(
+        &self,
+        incoming: Incoming<E>,
+        confinement: Confinement,
+    ) -> impl Future<Output = Result<Answer, Failure>> + Send {
+        self.serve(incoming, Some(confinement))
     }
 
     fn disconnected(&self, peer: &Identity) {
@@ -218,7 +236,7 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// Adds the grants and the fields that every answer has.
     fn complete(&self, mut result: Reply, sender: &Sender, cluster_time_ms: u64) -> Answer {
-        self.add_grants(&sender.identity, &mut result, Timestamp::from_millis(cluster_time_ms));
+        self.add_grants(sender, &mut result, Timestamp::from_millis(cluster_time_ms));
         super::sites::hide_keys(&sender.identity, &mut result);
         Answer { cluster_time_ms, members_version: self.info_version(), ..Answer::new(result) }
     }
@@ -341,6 +359,7 @@ impl LeaderState {
             power: BTreeMap::new(),
             gateways: BTreeMap::new(),
             key_reports: KeyReports::default(),
+            key_requests: KeyRequests::default(),
             room: Room::default(),
             room_basis: Default::default(),
             room_due: Monotonic::default(),

@@ -41,8 +41,8 @@ pub(crate) struct Membership<E: Env> {
     pub(crate) heard: Notify,
     /// Notified when the metadata service has a newer map.
     pub(crate) outdated: Notify,
-    /// The key of grants, while the cluster requires them.
-    pub(crate) grant_key: Lock<Option<Arc<GrantKey>>>,
+    /// The key of grants, once the cluster has one, and whether it requires them of all clients.
+    pub(crate) grant_key: Lock<Option<(Arc<GrantKey>, bool)>>,
     /// The power that the machine draws, for heartbeats.
     pub(crate) power: Lock<Option<wire::Power>>,
     /// The metadata servers of the configuration.
@@ -86,8 +86,7 @@ impl<E: Env> Membership<E> {
 
     /// Takes over whether grants are required.
     pub(crate) fn set_grant_rules(&self, rules: Option<wire::GrantRules>) {
-        *self.grant_key.lock() =
-            rules.filter(|rules| rules.is_required).map(|rules| Arc::new(GrantKey::new(&rules.key)));
+        *self.grant_key.lock() = rules.map(|rules| (Arc::new(GrantKey::new(&rules.key)), rules.is_required));
     }
 
     /// The newest node map that was received.

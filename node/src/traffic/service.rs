@@ -16,8 +16,8 @@ use proto::limits::{
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{
-    DiskId, Epoch, ErrorCode, Failure, GroupId, Identity, InvalidInput, Role, ShardName, Statement,
-    TenantTag, Timestamp, wire,
+    Confinement, DiskId, Epoch, ErrorCode, Failure, GroupId, Identity, InvalidInput, Role, ShardName,
+    Statement, TenantTag, Timestamp, wire,
 };
 
 use super::orphans;
@@ -58,9 +58,9 @@ impl<E: DaemonEnv> Handler<E> for ShardService<E> {
         let call = std::mem::replace(&mut incoming.call, Call::NodeInfo(wire::NodeInfo {}));
         match call {
             Call::WriteShard(call) if call.is_offer => Box::pin(self.take_offer(call, incoming)).await,
-            Call::WriteShard(call) => self.write(call, incoming).await,
+            Call::WriteShard(call) => self.write(call, incoming, None).await,
             Call::ReadShard(call) if call.following > 0 => self.read_run(call, &incoming.peer).await,
-            Call::ReadShard(call) => self.read(call, &incoming.peer, incoming.payload.origin()).await,
+            Call::ReadShard(call) => self.read(call, &incoming.peer, None, incoming.payload.origin()).await,
             Call::ListShards(call) => self.list(call, &incoming.peer).await,
             Call::ListOrphans(call) => {
                 let page = orphans::list(&self.0, &self.store(DiskId(call.disk))?, call).await?;
@@ -76,10 +76,32 @@ impl<E: DaemonEnv> Handler<E> for ShardService<E> {
             _ => Err(Failure::new(ErrorCode::InvalidRequest, "this is a storage node")),
         }
     }
+
+    async fn handle_confined(
+        &self,
+        mut incoming: Incoming<E>,
+        confinement: Confinement,
+    ) -> Result<Answer, Failure> {
+        let confinement = Some(&confinement);
+        match std::mem::replace(&mut incoming.call, Call::NodeInfo(wire::NodeInfo {})) {
+            Call::WriteShard(call) => self.write(call, incoming, confinement).await,
+            Call::ReadShard(call) => {
+                self.read(call, &incoming.peer, confinement, incoming.payload.origin()).await
+            }
+            _ => {
+                Err(Failure::new(ErrorCode::Forbidden, "a limited certificate only reads and writes shards"))
+            }
+        }
+    }
 }
 
 impl<E: DaemonEnv> ShardService<E> {
-    async fn write(&self, call: wire::WriteShard, mut incoming: Incoming<E>) -> Result<Answer, Failure> {
+    async fn write(
+        &self,
+        call: wire::WriteShard,
+        mut incoming: Incoming<E>,
+        confinement: Option<&Confinement>,
+    ) -> Result<Answer, Failure> {
         let name = shard_name(call.shard)?;
         let (disk, epoch) = (DiskId(call.disk), Epoch(call.epoch));
         let tenant_tag = TenantTag(call.tenant_tag);
@@ -87,7 +109,7 @@ impl<E: DaemonEnv> ShardService<E> {
         if call.is_salvage {
             Box::pin(self.check_salvage(&incoming.peer, incoming.peer_serial.issued(), &name)).await?;
         } else {
-            self.check_grant(&incoming.peer, &call.grant, Scope::Write(name.extent.granted()))?;
+            self.check_grant(&incoming.peer, confinement, &call.grant, Scope::Write(name.extent.granted()))?;
         }
         if call.hint.len() > HINT_BYTES_MAX {
             return Err(invalid(format!("a hint of {} bytes", call.hint.len())));
@@ -258,9 +280,15 @@ impl<E: DaemonEnv> ShardService<E> {
         }
     }
 
-    async fn read(&self, call: wire::ReadShard, peer: &Identity, origin: Origin) -> Result<Answer, Failure> {
+    async fn read(
+        &self,
+        call: wire::ReadShard,
+        peer: &Identity,
+        confinement: Option<&Confinement>,
+        origin: Origin,
+    ) -> Result<Answer, Failure> {
         let name = shard_name(call.shard.clone())?;
-        self.check_grant(peer, &call.grant, Scope::Read(name.extent))?;
+        self.check_grant(peer, confinement, &call.grant, Scope::Read(name.extent))?;
         let disk = DiskId(call.disk);
         let store = self.store(disk)?;
         // The most memory that the answer can take: the record, or the requested blocks.
@@ -411,9 +439,24 @@ impl<E: DaemonEnv> ShardService<E> {
 
     /// Each client with the role of a tenant needs a grant, once the cluster requires grants. Operators then write only to recent
     /// extents, so that they cannot fill the place of a missing shard with other bytes.
-    fn check_grant(&self, peer: &Identity, grant: &[u8], scope: Scope) -> Result<(), Failure> {
+    fn check_grant(
+        &self,
+        peer: &Identity,
+        confinement: Option<&Confinement>,
+        grant: &[u8],
+        scope: Scope,
+    ) -> Result<(), Failure> {
         let membership = &self.0.membership;
-        let Some(key) = membership.grant_key.lock().clone() else { return Ok(()) };
+        let key = match (membership.grant_key.lock().clone(), confinement) {
+            // Only the grant ties a shard to the keys that a confined certificate may use, so it always needs one.
+            (Some((key, _)), Some(confinement)) => Arc::new(key.confined_to(confinement)),
+            (None, Some(_)) => {
+                let text = "this cluster has no grants yet, and so takes no limited certificate: finalize its upgrade";
+                return Err(Failure::new(ErrorCode::Forbidden, text));
+            }
+            (Some((key, true)), None) => key,
+            (Some((_, false)) | None, None) => return Ok(()),
+        };
         let now = membership.leader.cluster_now();
         match scope {
             _ if peer.role() == Role::Tenant => key.check(grant, peer, scope, now),

@@ -18,7 +18,7 @@ use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use env::{Clock, Rng};
-use proto::{Identity, Serial};
+use proto::{Confinement, Identity, Serial};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber,
@@ -189,7 +189,21 @@ impl Authority {
         validity: Duration,
         extra_names: &[String],
     ) -> Result<Issued, AuthorityError> {
-        self.issue_from(identity, OffsetDateTime::from(SystemTime::now()), validity, extra_names)
+        self.issue_from((identity, None), OffsetDateTime::from(SystemTime::now()), validity, extra_names)
+    }
+
+    /// As [`issue`](Self::issue), for a certificate that opens only a part of its tenant.
+    ///
+    /// # Errors
+    ///
+    /// As [`issue`](Self::issue), and when the holder is neither a tenant nor a writer.
+    pub fn issue_confined(
+        &self,
+        identity: &Identity,
+        confinement: &Confinement,
+        validity: Duration,
+    ) -> Result<Issued, AuthorityError> {
+        self.issue_from((identity, Some(confinement)), OffsetDateTime::from(SystemTime::now()), validity, &[])
     }
 
     /// As [`issue`](Self::issue), with a start of validity that the caller chooses, so that tests can issue
@@ -204,19 +218,20 @@ impl Authority {
         start: SystemTime,
         validity: Duration,
     ) -> Result<Issued, AuthorityError> {
-        self.issue_from(identity, OffsetDateTime::from(start), validity, &[])
+        self.issue_from((identity, None), OffsetDateTime::from(start), validity, &[])
     }
 
     fn issue_from(
         &self,
-        identity: &Identity,
+        (identity, confinement): (&Identity, Option<&Confinement>),
         start: OffsetDateTime,
         validity: Duration,
         extra_names: &[String],
     ) -> Result<Issued, AuthorityError> {
         let key = new_key(identity)?;
         let serial = SerialNumber::from_slice(&new_serial(identity).to_wire());
-        let certificate_pem = self.certify(identity, &key, serial, start, validity, extra_names)?;
+        let certificate_pem =
+            self.certify((identity, confinement), &key, serial, start, validity, extra_names)?;
         Ok(Issued {
             identity: identity.clone(),
             ca_pem: self.certificate_pem.clone(),
@@ -231,6 +246,17 @@ impl Authority {
     ///
     /// When a copy cannot be read.
     pub fn issued(&self) -> Result<Vec<crate::Certificate>, AuthorityError> {
+        Ok(self.issued_with_limits()?.into_iter().map(|(certificate, _)| certificate).collect())
+    }
+
+    /// Like [`issued`](Self::issued), with the limits of each certificate.
+    ///
+    /// # Errors
+    ///
+    /// When a copy cannot be read.
+    pub fn issued_with_limits(
+        &self,
+    ) -> Result<Vec<(crate::Certificate, Option<Confinement>)>, AuthorityError> {
         let (directory, mut all) = (self.directory.join(ISSUED), Vec::new());
         if !directory.exists() {
             return Ok(all);
@@ -239,19 +265,19 @@ impl Authority {
             let path = entry.map_err(|error| io_error(&directory, error))?.path();
             if path.extension().is_some_and(|extension| extension == "crt") {
                 all.push(
-                    crate::Certificate::open(&path)
+                    crate::Certificate::open_confined(&path)
                         .map_err(|error| invalid(&directory, error.to_string()))?,
                 );
             }
         }
-        all.sort_by_key(|certificate| (certificate.identity.clone(), certificate.not_before));
+        all.sort_by_key(|(certificate, _)| (certificate.identity.clone(), certificate.not_before));
         Ok(all)
     }
 
     /// Signs a certificate, and keeps a copy of it.
     fn certify(
         &self,
-        identity: &Identity,
+        (identity, confinement): (&Identity, Option<&Confinement>),
         key: &impl PublicKeyData,
         serial: SerialNumber,
         start: OffsetDateTime,
@@ -270,7 +296,13 @@ impl Authority {
             .ok_or_else(|| {
                 refused(format!("it would outlive the authority, which ends {}", self.not_after))
             })?;
-        let uri = format!("{URI_SCHEME}{identity}").try_into().map_err(broken)?;
+        let holder = match confinement {
+            Some(confinement) => {
+                confinement.holder_text(identity).map_err(|error| refused(error.to_string()))?
+            }
+            None => identity.to_string(),
+        };
+        let uri = format!("{URI_SCHEME}{holder}").try_into().map_err(broken)?;
         let name = server_name(identity.role()).to_owned().try_into().map_err(broken)?;
         params.subject_alt_names.extend([SanType::URI(uri), SanType::DnsName(name)]);
         params.distinguished_name = common_name(identity.to_string());

@@ -152,7 +152,7 @@ impl Authority {
             .ok_or("another machine has used the token: if that was not yours, revoke its certificate")?;
         let validity = Duration::from_secs(validity_s.parse()?);
         let pem = self.certify(
-            &identity,
+            (&identity, None),
             &key,
             successor(&Serial::new(serial)),
             SystemTime::now().into(),
@@ -193,7 +193,7 @@ impl Authority {
         )?;
         let validity = old.not_after.since(old.not_before).saturating_sub(CLOCK_SKEW);
         let pem = self.certify(
-            &old.identity,
+            (&old.identity, None),
             &key,
             successor(&old.serial),
             SystemTime::now().into(),

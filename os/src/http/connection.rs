@@ -88,6 +88,8 @@ impl Connection {
             let stream = Box::pin(timeout(HANDSHAKE, acceptor.accept(stream))).await??;
             let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let shown = shown.map(certificate::read).transpose()?;
+            // No service over HTTP knows the limits of a certificate, so a confined one counts as none.
+            let shown = shown.filter(|shown| shown.confinement.is_none()).map(|shown| shown.certificate);
             Box::pin(self.answer(stream, shown, service)).await
         };
         tokio::select! {

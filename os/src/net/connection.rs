@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::error::{self, CODE_CLOSED, CODE_GIVEN_UP};
 use super::security::Security;
 use super::tcp;
-use crate::certificate::Certificate;
+use crate::certificate::Shown;
 
 /// A connection, or a half of a stream, of one of the two transports.
 #[derive(Clone)]
@@ -25,14 +25,14 @@ enum Over<Q, T> {
 #[derive(Clone)]
 pub struct OsConnection {
     connection: Over<quinn::Connection, tcp::Connection>,
-    peer: Arc<Certificate>,
+    peer: Arc<Shown>,
     address: SocketAddr,
     /// Changes when this host replaces the certificate with which it has connected. `None` for an accepted connection.
     security: Option<watch::Receiver<Security>>,
 }
 
 impl OsConnection {
-    pub(super) fn over_quic(connection: quinn::Connection, peer: Certificate) -> Self {
+    pub(super) fn over_quic(connection: quinn::Connection, peer: Shown) -> Self {
         Self {
             address: connection.remote_address(),
             connection: Over::Quic(connection),
@@ -41,7 +41,7 @@ impl OsConnection {
         }
     }
 
-    pub(super) fn over_tcp(connection: tcp::Connection, peer: Certificate, address: SocketAddr) -> Self {
+    pub(super) fn over_tcp(connection: tcp::Connection, peer: Shown, address: SocketAddr) -> Self {
         Self { connection: Over::Tcp(connection), peer: Arc::new(peer), address, security: None }
     }
 
@@ -61,15 +61,19 @@ impl Connection for OsConnection {
     type Recv = OsRecvStream;
 
     fn peer(&self) -> &Identity {
-        &self.peer.identity
+        &self.peer.certificate.identity
     }
 
     fn peer_serial(&self) -> &Serial {
-        &self.peer.serial
+        &self.peer.certificate.serial
     }
 
     fn peer_certificate_end(&self) -> Option<proto::Timestamp> {
-        Some(self.peer.not_after)
+        Some(self.peer.certificate.not_after)
+    }
+
+    fn peer_confinement(&self) -> Option<&proto::Confinement> {
+        self.peer.confinement.as_ref()
     }
 
     fn peer_address(&self) -> String {

@@ -89,8 +89,8 @@ impl Dial<'_> {
             NetError::Untrusted { address: address.to_owned(), reason }
         };
         let peer = listener::identify(&connection).map_err(untrusted)?;
-        if !expect.accepts(&peer.identity) {
-            return Err(untrusted(format!("{} is there, not {expect}", peer.identity)));
+        if !expect.accepts(&peer.certificate.identity) {
+            return Err(untrusted(format!("{} is there, not {expect}", peer.certificate.identity)));
         }
         listener::await_welcome(&connection).await.map_err(|e| error::connecting(address, &e))?;
         Ok(OsConnection::over_quic(connection, peer))
@@ -101,8 +101,8 @@ impl Dial<'_> {
         let socket = tcp::Socket::connect(self.resolved).await?;
         let socket = socket.secure_client(self.security.tls_client.clone(), name).await?;
         let peer = socket.peer().map_err(io::Error::other)?;
-        if !self.expect.accepts(&peer.identity) {
-            return Err(io::Error::other(format!("{} is there", peer.identity)));
+        if !self.expect.accepts(&peer.certificate.identity) {
+            return Err(io::Error::other(format!("{} is there", peer.certificate.identity)));
         }
         let connection = tcp::Connection::start(socket, Side::Client, self.stopping.clone());
         Ok(OsConnection::over_tcp(connection, peer, self.resolved))

@@ -21,7 +21,7 @@ use super::refusals::{HandshakeError, Refusals};
 use super::security::Security;
 use super::transport::Side;
 use super::{tcp, tls};
-use crate::certificate::Certificate;
+use crate::certificate::Shown;
 
 /// The most handshakes of each transport at the same time.
 const HANDSHAKES_MAX: usize = 256;
@@ -173,7 +173,7 @@ impl Handshakes {
             })?;
             let Ok(place) = self.accepted.reserve().await else { return Ok(()) };
             welcome(&connection).await?;
-            debug!(%address, peer = %peer.identity, "connection accepted over QUIC");
+            debug!(%address, peer = %peer.certificate.identity, "connection accepted over QUIC");
             place.send(OsConnection::over_quic(connection, peer));
             Ok(())
         };
@@ -192,7 +192,7 @@ impl Handshakes {
             let socket = socket.secure_server(config).await?;
             let peer = socket.peer()?;
             let Ok(place) = self.accepted.reserve().await else { return Ok(()) };
-            debug!(%address, peer = %peer.identity, "connection accepted over TCP");
+            debug!(%address, peer = %peer.certificate.identity, "connection accepted over TCP");
             let connection = tcp::Connection::start(socket, Side::Server, stopping);
             place.send(OsConnection::over_tcp(connection, peer, address));
             Ok(())
@@ -239,7 +239,7 @@ pub(super) async fn await_welcome(connection: &quinn::Connection) -> Result<(), 
 }
 
 /// The identity of the peer of a connection whose certificate was verified.
-pub(super) fn identify(connection: &quinn::Connection) -> Result<Certificate, String> {
+pub(super) fn identify(connection: &quinn::Connection) -> Result<Shown, String> {
     let chain = connection
         .peer_identity()
         .and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok());

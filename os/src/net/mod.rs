@@ -22,7 +22,7 @@ mod transport;
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -64,6 +64,10 @@ struct Inner {
     security: watch::Sender<Security>,
     stopping: watch::Sender<bool>,
     uses_tcp: AtomicBool,
+    has_own_runtime: AtomicBool,
+    renewals: AtomicU64,
+    /// Held while the files of the certificate are read, so that many refused calls replace it once.
+    renewing: tokio::sync::Mutex<()>,
     closed_ports: ClosedPorts,
 }
 
@@ -82,7 +86,22 @@ impl OsNet {
             .map_err(|error| cannot(error.to_string()))?;
         let ((security, _), (stopping, _)) = (watch::channel(security), watch::channel(false));
         let (uses_tcp, closed_ports) = (AtomicBool::new(true), ClosedPorts::default());
-        Ok(Self(Arc::new(Inner { client, security, stopping, uses_tcp, closed_ports })))
+        let (has_own_runtime, renewals, renewing) = Default::default();
+        Ok(Self(Arc::new(Inner {
+            client,
+            security,
+            stopping,
+            uses_tcp,
+            has_own_runtime,
+            renewals,
+            renewing,
+            closed_ports,
+        })))
+    }
+
+    /// Makes new connections belong to the [library's runtime](crate::own_runtime), whichever runtime asks for them.
+    pub(crate) fn use_own_runtime(&self) {
+        self.0.has_own_runtime.store(true, Ordering::Relaxed);
     }
 
     /// Sets whether new listeners and connections use TCP beside QUIC, as they do at first.
@@ -102,6 +121,7 @@ impl OsNet {
     /// When the credentials cannot be used. The text says why, and nothing changes.
     pub(crate) fn renew(&self, credentials: Credentials) -> Result<(), String> {
         self.0.security.send_replace(Security::new(credentials)?);
+        self.0.renewals.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
@@ -174,8 +194,15 @@ impl Net for OsNet {
     type Connection = OsConnection;
 
     async fn connect(&self, address: &str, expect: &Expect) -> Result<OsConnection, NetError> {
-        // The state of a handshake is large, and would otherwise be a part of the future of every call.
-        match tokio::time::timeout(CONNECT_TIMEOUT, Box::pin(self.connect_any(address, expect))).await {
+        // The state of a handshake is large, and would otherwise be a part of the future of every call. Its type is
+        // deep, too, and would bring the compiler's check for `Send` in the programs of users to its recursion limit.
+        let attempt: std::pin::Pin<Box<dyn Future<Output = _> + Send + '_>> = Box::pin(async {
+            tokio::time::timeout(CONNECT_TIMEOUT, self.connect_any(address, expect)).await
+        });
+        let has_own_runtime = self.0.has_own_runtime.load(Ordering::Relaxed);
+        let connected =
+            if has_own_runtime { crate::own_runtime::inside(attempt).await } else { attempt.await };
+        match connected {
             Ok(connected) => connected,
             Err(_) => Err(NetError::Unreachable {
                 address: address.to_owned(),
@@ -209,6 +236,17 @@ impl Net for OsNet {
 
     fn certificate_end(&self) -> Option<Timestamp> {
         Some(self.0.security.borrow().credentials.not_after())
+    }
+
+    fn renewals(&self) -> u64 {
+        self.0.renewals.load(Ordering::Relaxed)
+    }
+
+    async fn look_for_certificate(&self) {
+        let _alone = self.0.renewing.lock().await;
+        if let Err(error) = crate::renewal::renew(&crate::clock::OsClock::new(), self).await {
+            debug!(%error, "the certificate on disk cannot be used; keeping the current one");
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
 
-use crate::certificate::{self, Certificate};
+use crate::certificate::{self, Shown};
 use crate::credentials::{Credentials, provider};
 
 /// The protocol's name; a later, incompatible protocol has another.
@@ -66,7 +66,7 @@ pub(super) fn server(credentials: &Credentials) -> Result<Arc<rustls::ServerConf
 /// # Errors
 ///
 /// When the chain names no holder. The text says why.
-pub(super) fn identify(chain: &[CertificateDer<'_>]) -> Result<Certificate, String> {
+pub(super) fn identify(chain: &[CertificateDer<'_>]) -> Result<Shown, String> {
     let own = chain.first().ok_or("the peer showed no certificate")?;
     certificate::read(own).map_err(|error| format!("the certificate cannot be used: {error}"))
 }

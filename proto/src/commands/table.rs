@@ -91,6 +91,11 @@ commands! {
             handler: VersionLayer::abort_upload -> Done, id: Some(&abort.command_id), level: Level::S3,
             audit: None, approval: Approval::None,
         }
+        Withdraw(_) {
+            call: "withdraw" -> WithdrawReply, tenant, [Writer, Tenant, Gateway, Operator],
+            handler: MetaState::withdraw -> Withdraw, id: None, level: Level::SERVICES,
+            audit: None, approval: Approval::None,
+        }
 
         CreateTenant(create) {
             call: "create-tenant" -> CreateTenantReply, nobody, [Operator],

@@ -60,6 +60,7 @@ pub(crate) struct HostState {
     pub(crate) processor: OnceLock<Arc<Processor>>,
     pub(crate) clock: Mutex<ClockState>,
     pub(crate) certificate_end: Mutex<Option<Timestamp>>,
+    pub(crate) confinement: Mutex<Option<proto::Confinement>>,
     pub(crate) stream: Stream,
     disks: Mutex<BTreeMap<String, DiskDevice>>,
     kvs: KvDevice,
@@ -127,6 +128,7 @@ impl World {
             name: name.to_owned(),
             identity,
             serial: Mutex::new(Serial::new(&[&[0x40][..], &id.0.to_be_bytes()].concat())),
+            confinement: Mutex::default(),
             life: AtomicU64::new(DEAD),
             lives: AtomicU64::new(0),
             power_failed: Mutex::new(None),
@@ -291,6 +293,11 @@ impl Host {
     /// Gives the host a certificate that is first issued at this time.
     pub fn issue_certificate(&self, now: Timestamp) {
         *lock(&self.0.serial) = Serial::issue(&self.0.identity, now, self.0.id.0.into());
+    }
+
+    /// Limits the host's certificate to a part of its tenant, for new connections.
+    pub fn confine(&self, confinement: proto::Confinement) {
+        *lock(&self.0.confinement) = Some(confinement);
     }
 
     /// Sets the end of the host's certificate. Peers do not refuse the certificate afterwards.

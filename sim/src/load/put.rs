@@ -17,7 +17,7 @@ use super::outcome::{self, ledger_receipt, precondition};
 use super::running::{Limit, RunningOperation};
 use super::source::ValueSource;
 use super::verify::VALUE;
-use super::worker::{Service, Worker};
+use super::worker::{REPEAT_CALLS, Service, Worker};
 use crate::history::{Condition, Op, Outcome, ValueId};
 use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
@@ -54,8 +54,9 @@ impl Worker {
         let mut begun = self.begin(&key, Op::Put { value, size, condition }, limit);
         begun.fed_by(ended.clone());
         let options = PutOptions { timeout: Some(idle), ..self.put_options(value, size, condition) };
-        let put = bucket.put(&key.name, source, options);
-        let result = match behaviour {
+        let bucket = bucket.remembering_changes();
+        let put = bucket.put(&key.name, source, options.clone());
+        let mut result = match behaviour {
             SourceBehaviour::OutOfService(after) => match self.env.clock().timeout(after, put).await {
                 Ok(result) => result,
                 Err(env::Elapsed) => {
@@ -68,6 +69,19 @@ impl Worker {
             },
             _ => put.await,
         };
+        if let Err(error @ PutError::Unknown(_)) = &result
+            && self.will_repeat(&begun, error.code())
+        {
+            let passed = self.cluster.world.now() - begun.began();
+            begun.set_limit(self.limit(idle, size, passed + REPEAT_CALLS * idle));
+            let source = ValueSource::new(value, size, SourceBehaviour::Plain, self.env.clock().clone());
+            let repeated = bucket.put(&key.name, source, options).await;
+            // After any other error, the outcome of the first attempt is still unknown.
+            if matches!(repeated, Ok(_) | Err(PutError::PreconditionFailed(_))) {
+                self.cluster.world.probe("a change with an unknown outcome was repeated");
+                result = repeated;
+            }
+        }
         match result {
             Ok(receipt) => {
                 self.check_receipt(number, value, size, behaviour, &receipt);

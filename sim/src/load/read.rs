@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::{Bucket, GetError, GetOptions, ObjectInfo, ObjectStream, Selection};
 use env::{Clock, Env};
-use proto::ErrorCode;
+use proto::{ErrorCode, Remedy};
 use simhost::SimEnv;
 
 use super::availability::Need;
@@ -16,6 +16,9 @@ use super::verify::{Reading, range_of};
 use super::worker::{Service, Worker};
 use crate::history::{Key, ObjectRead, Op, Outcome, ValueId};
 use crate::world::process::lock;
+
+/// How often a reader follows the advice to read on after an error, in a million.
+const RESUME_PPM: u32 = 500_000;
 
 /// The behaviour of a reader.
 #[derive(Clone, Copy)]
@@ -70,11 +73,13 @@ impl Worker {
         };
         let behaviour = self.behaviour();
         let mut taken = None;
+        let mut has_resumed = false;
+        let mut rest = behaviour.rest;
         loop {
             // Until the first piece arrives, the stream may change to a newer version of the object.
             let version = stream.info().version;
             let bytes = stream.range().end.saturating_sub(stream.range().start);
-            begun.set_limit(self.limit(self.timeout(), bytes, self.timeout() + behaviour.rest));
+            begun.set_limit(self.limit(self.timeout(), bytes, self.timeout() + rest));
             match stream.next().await {
                 Ok(Some(bytes)) => {
                     if self.take(&key, &stream, range.as_ref(), &mut taken, &bytes).is_none() {
@@ -106,6 +111,15 @@ impl Worker {
                     } else {
                         Need::ReplacedShards
                     };
+                    let may_resume =
+                        error.remedy() == Remedy::Retry && !matches!(error, GetError::Changed { .. });
+                    if may_resume && !has_resumed && self.stream.chance(RESUME_PPM) {
+                        self.check_get_error(&begun, number, range.as_ref(), need, &error);
+                        self.cluster.world.probe("a read was repeated after an error");
+                        has_resumed = true;
+                        rest += self.cluster.world.now() - begun.began();
+                        continue;
+                    }
                     return self.get_broke_off(begun, number, range.as_ref(), need, taken, &error);
                 }
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Bucket, ObjectInfo};
+use client::{Bucket, DeleteError, ObjectInfo};
 use env::{Clock, Env};
 use futures_util::future::join_all;
 use proto::{ErrorCode, Version};
@@ -28,6 +28,12 @@ use crate::world::verdict::Kind;
 const UNAVAILABLE_MAX: u32 = 4;
 /// How often a worker replaces an object while it reads a range of it, in a million.
 const RACE_PPM: u32 = 200_000;
+/// How often a worker repeats a change whose outcome is unknown, in a million. The other such changes stay in doubt.
+const REPEAT_PPM: u32 = 500_000;
+/// The library recognises a repeat for five minutes, and the repeat itself takes time.
+const REPEAT_WITHIN: Duration = Duration::from_mins(1);
+/// A repeat withdraws the first command, asks for its reply, and then sends its own command or looks the object up.
+pub(super) const REPEAT_CALLS: u32 = 4;
 /// The pause of a worker if no server answers.
 const REST: Duration = Duration::from_millis(500);
 
@@ -118,7 +124,21 @@ impl Worker {
     async fn delete(&self, bucket: &Bucket<SimEnv>, number: u64, condition: Condition) -> Service {
         let key = key_name(number);
         let begun = self.begin(&key, Op::Delete { condition }, Limit::call(self.timeout()));
-        match bucket.delete(&key.name, precondition(condition)).await {
+        let bucket = bucket.remembering_changes();
+        let mut deleted = bucket.delete(&key.name, precondition(condition)).await;
+        if let Err(error @ DeleteError::Unknown(_)) = &deleted
+            && self.will_repeat(&begun, error.code())
+        {
+            begun.set_limit(Limit::call(
+                self.cluster.world.now() - begun.began() + REPEAT_CALLS * self.timeout(),
+            ));
+            let repeated = bucket.delete(&key.name, precondition(condition)).await;
+            if matches!(repeated, Ok(_) | Err(DeleteError::PreconditionFailed(_))) {
+                self.cluster.world.probe("a change with an unknown outcome was repeated");
+                deleted = repeated;
+            }
+        }
+        match deleted {
             Ok(existed) => {
                 self.gone(number);
                 begun.end(Outcome::Deleted { existed });
@@ -126,6 +146,15 @@ impl Worker {
             }
             Err(error) => self.failed(begun, outcome::of_delete(&error), &error),
         }
+    }
+
+    /// Whether the worker follows the advice to repeat a change whose outcome is unknown. Both attempts are one operation then, which
+    /// has to take effect once and to report its own result.
+    pub(super) fn will_repeat(&self, begun: &RunningOperation, code: Option<ErrorCode>) -> bool {
+        // The cluster says itself that it can no longer tell the outcome.
+        let is_forgotten = code == Some(ErrorCode::CommandExpired);
+        let is_recent = self.cluster.world.now() - begun.began() < REPEAT_WITHIN;
+        !is_forgotten && is_recent && self.stream.chance(REPEAT_PPM)
     }
 
     pub(super) fn timeout(&self) -> Duration {

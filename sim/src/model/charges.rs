@@ -199,6 +199,7 @@ fn is_sign_out(action: &Action) -> bool {
 fn tenant_of(action: &Action) -> Option<&str> {
     match action {
         Action::AddTenantKey(add) => Some(&add.tenant),
+        Action::Withdraw(withdraw) => Some(&withdraw.tenant),
         Action::PortalAct(wire::PortalAct { request: Some(request), .. }) => match request.call {
             Some(PortalCall::SignIn(_) | PortalCall::SignOut(_)) => None,
             _ => Some(&request.tenant),

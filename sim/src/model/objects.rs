@@ -255,9 +255,17 @@ impl Step<'_> {
     /// Checks the lock, the ACL and the encryption of a new object.
     pub(super) fn check_attributes(&mut self, bucket: &BucketRow, facts: &Option<wire::S3Facts>) {
         self.check_encryption(bucket.id, super::keys::key_of(facts));
+        let encrypts = self.state.settings.get(&bucket.id).is_some_and(|settings| settings.encrypts);
+        let is_service =
+            |it: &wire::Holder| ["tenant/", "writer/"].iter().any(|role| it.identity.starts_with(role));
+        let is_plain = facts.iter().all(|facts| facts.encryption.is_none());
+        self.refuse_if(
+            encrypts && is_plain && self.state.level >= 5 && self.caller.iter().any(is_service),
+            WrongBucketState,
+            "a service has to encrypt in this bucket",
+        );
         let Some(facts) = facts else { return };
         self.check_acl(bucket, facts.is_public);
-        let encrypts = self.state.settings.get(&bucket.id).is_some_and(|settings| settings.encrypts);
         self.refuse_if(
             encrypts && facts.assumes_plain_bucket,
             WrongBucketState,

@@ -221,7 +221,12 @@ impl Replica {
             notes: Notes::default(),
         };
         let id = rights::id_of(action);
-        if step.admits(action, id.and_then(|id| self.outcomes.get(id)))? {
+        if let Action::Withdraw(withdraw) = action {
+            ensure!(!written.has_changes, "a withdrawal has changed rows");
+            if let Some(refusal) = step.withdraw(withdraw, self.outcomes.get(&withdraw.command))? {
+                self.outcomes.insert(withdraw.command.clone(), refusal);
+            }
+        } else if step.admits(action, id.and_then(|id| self.outcomes.get(id)))? {
             step.run(action, written)?;
             self.excuse = step.notes.excuse;
             if matches!(step.refusal(), None | Some(PreconditionFailed)) && !step.notes.leaves_id_unused {
@@ -324,6 +329,31 @@ impl Replica {
 }
 
 impl Step<'_> {
+    /// Judges the withdrawal of a command whose earlier outcome is `first`. Returns the refusal that the command gets from now on.
+    fn withdraw(&mut self, withdraw: &wire::Withdraw, first: Option<&Outcome>) -> Checked<Option<Outcome>> {
+        self.refuse_if(self.state.level < 5, UpgradeNeeded, "the level is too low");
+        if first.is_none() {
+            self.check_age(&withdraw.command);
+            self.refuse_if(!self.state.tenants.contains_key(&withdraw.tenant), NoSuchTenant, "nobody pays");
+        } else if made_ms(&withdraw.command) + HOUR_MS < self.state.settled_ms() {
+            self.notes.permitted.push(CommandExpired);
+        }
+        self.verdict()?;
+        if self.refusal().is_some() {
+            return Ok(None);
+        }
+        let was_carried_out = first.is_some_and(|first| !matches!(first, Outcome::Failure(_)));
+        same(
+            "the outcome of a withdrawal",
+            self.outcome,
+            &Outcome::Withdraw(wire::WithdrawReply { was_carried_out }),
+        )?;
+        let message = "the command was withdrawn".to_owned();
+        let refusal =
+            Outcome::Failure(wire::OutcomeFailure { code: PreconditionFailed.number(), message, epoch: 0 });
+        Ok(if first.is_none() { Some(refusal) } else { None })
+    }
+
     /// Returns whether the command is new, and the cluster knows it. `first` is the earlier outcome under its id.
     fn admits(&mut self, action: &Action, first: Option<&Outcome>) -> Checked<bool> {
         self.refuse_if(self.state.level < rights::level_of(action), UpgradeNeeded, "the level is too low");

@@ -11,11 +11,13 @@ const VIEWS: &str =
     "get-status get-map list-tasks list-tenants can-stop what-if get-upgrade node-info get-vault list-points";
 /// A writer puts under new keys, aborts uploads, gets and lists.
 const ADDS: &str = "open-put write-shard commit-object copy-object create-upload complete-upload abort-upload list-parts \
-    get-placement get-object read-shard list-objects list-versions list-buckets";
+    get-placement get-object read-shard list-objects list-versions list-buckets withdraw";
+/// The services of a tenant ask for its keys.
+const ONLY_SERVICES: &str = "fetch-keys";
 /// A tenant uses its buckets in all other ways, too.
 const USES: &str = "delete-object delete-objects set-object-tags list-uploads create-bucket set-bucket \
     delete-bucket set-lock set-bucket-lock set-object-access";
-const ONLY_GATEWAYS: &str = "get-objects get-access-key get-cors-rules get-public-bucket note-key-use report-sealing-keys portal-act read-portal";
+const ONLY_GATEWAYS: &str = "get-objects get-access-key get-cors-rules get-public-bucket note-key-use report-sealing-keys relay-keys portal-act read-portal";
 /// A gateway reads the wrapped keys of tenants, and makes their first ones.
 const ENCRYPTS: &str = "get-tenant-keys add-tenant-key";
 const ONLY_NODES: &str =
@@ -48,6 +50,8 @@ pub(crate) fn may_send(identity: &str, call: &Call) -> bool {
         | Call::ListVersions(wire::ListVersions { tenant, .. })
         | Call::ListBuckets(wire::ListBuckets { tenant, .. })
         | Call::ListUploads(wire::ListUploads { tenant, .. })
+        | Call::FetchKeys(wire::FetchKeys { tenant, .. })
+        | Call::Withdraw(wire::Withdraw { tenant, .. })
         | Call::ListParts(wire::ListParts { tenant, .. }) => tenant.as_str(),
         _ => action.as_ref().and_then(bucket_of).map_or(own, |(tenant, _)| tenant),
     };
@@ -65,13 +69,14 @@ pub(crate) fn may_send(identity: &str, call: &Call) -> bool {
         "reader" => is_in(&[READS, ONLY_READERS]),
         "importer" => is_in(&[IMPORTS, ONLY_IMPORTERS]),
         "viewer" => is_in(&[VIEWS]),
-        "writer" => is_in(&[ADDS]) && tenant == own && !replaces,
-        "tenant" => is_in(&[ADDS, USES]) && tenant == own && !bypasses && !sets_longest,
+        "writer" => is_in(&[ADDS, ONLY_SERVICES]) && tenant == own && !replaces,
+        "tenant" => is_in(&[ADDS, USES, ONLY_SERVICES]) && tenant == own && !bypasses && !sets_longest,
         "gateway" => is_in(&[ADDS, USES, ENCRYPTS, ONLY_GATEWAYS, LOADS]) && !sets_longest,
         "node" => is_in(&[ONLY_NODES, ONLY_DAEMONS, LOADS, REPAIRS]),
         "meta" => is_in(&[ONLY_SERVERS, ONLY_DAEMONS, LOADS, UPKEEP]),
         _ => !is_in(&[
             ONLY_GATEWAYS,
+            ONLY_SERVICES,
             ONLY_NODES,
             ONLY_SERVERS,
             ONLY_DAEMONS,
@@ -226,7 +231,7 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         A::PortalAct(_) | A::ManagePortal(_) => 3,
         A::SetProfile(_) | A::DeleteProfile(_) | A::SetBucketProfile(_) => 4,
         A::StartMaintenance(_) | A::EndMaintenance(_) | A::ExpireMaintenance(_) => 4,
-        A::ClearDisk(_) => 5,
+        A::ClearDisk(_) | A::Withdraw(_) => 5,
         A::SetNodeLimits(_) | A::NoteDisk(_) => 4,
         A::SwapExtents(_) | A::ReleaseExtents(_) | A::NoteKeptBackups(_) => 4,
         A::CommitObject(put) if put.s3.is_none() && put.part.is_none() => 1,

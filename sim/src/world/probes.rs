@@ -12,6 +12,11 @@ pub const ALL: &[(&str, &str)] = &[
         "a process ended before a transfer, flush, write or message took effect",
     ),
     ("died just after a seam operation", "… and just after, before it could know"),
+    (
+        "a change with an unknown outcome was repeated",
+        "a service followed the advice of the error, and got a result",
+    ),
+    ("a read was repeated after an error", "a service followed the advice of the error on the same stream"),
     ("a bucket of the gateway was audited", "an S3 gateway had worked in it while faults went on"),
     ("the model judged an entry of the log", "it predicted the outcome, the new state and the audit records"),
     ("a salvage rebuilt a recoded extent", "that was released after the restored backup"),

@@ -10,6 +10,7 @@ mod fairness;
 mod governance;
 mod import;
 mod keys;
+mod library;
 mod long_puts;
 mod offers;
 mod outlook;

@@ -19,3 +19,9 @@ fn an_erasure_becomes_final_with_its_sealing_key() {
 fn encrypted_objects_are_salvaged() {
     run("encryption.Recovery", &[]);
 }
+
+/// A service with a limited certificate encrypts. The AWS CLI and the vault decrypt its objects, and both kinds of salvage bring them back.
+#[test]
+fn objects_of_services_are_copied_and_salvaged() {
+    run("encryption.Services", &[]);
+}

@@ -11,7 +11,9 @@ use proto::calls::{self, Access, Service};
 use proto::grant::{GrantKey, Scope};
 use proto::wire::change_request::Change;
 use proto::wire::request::Call;
-use proto::{ErrorCode, ExtentId, Identity, Request, Role, TenantTag, Timestamp, frame, wire};
+use proto::{
+    Confinement, ErrorCode, ExtentId, Identity, ObjectHint, Request, Role, TenantTag, Timestamp, frame, wire,
+};
 use quinn::crypto::rustls::QuicClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -86,6 +88,7 @@ async fn every_call_with_every_credential() {
         valid_then_revoked(&cluster, holder).await;
     }
     missing_expired_or_foreign(&cluster).await;
+    nodes_enforce_limits(&cluster).await;
     grants(&cluster).await;
     writers_only_add(&cluster).await;
     for name in cluster.names("all") {
@@ -212,6 +215,65 @@ async fn grants(cluster: &TestCluster) {
         ] {
             assert_eq!(attempt(scope, grant).await, expected, "{scope:?}");
         }
+    }
+}
+
+/// A limited certificate opens a shard only with a grant of its own, even while other certificates need none. It writes no shard that
+/// a salvage would take for an object outside its prefix.
+async fn nodes_enforce_limits(cluster: &TestCluster) {
+    let (now, bucket) = (cluster.operator().await.now(), cluster.bucket().await);
+    put(&bucket, "outside", Content::new(1, 300_000)).await.expect("put");
+    let stat = bucket.stat(&key("outside")).await.expect("stat");
+    let (placement, extent) = (&stat.placements[0], ExtentId::from_wire(&stat.extents[0].id).expect("an id"));
+    let place = &placement.places[0];
+    let shard = |extent: ExtentId| {
+        Some(wire::ShardName { group: placement.group, extent: extent.to_wire(), stripe: 0, slot: 0 })
+    };
+
+    // The prefix is `in/`.
+    let limits = Confinement::parse(&format!("bucket={}&prefix=696e2f&rights=read,write", bucket.name()))
+        .expect("limits");
+    let holder = "tenant/demo".parse().expect("an identity");
+    let peer = Peer::with(&peer::issue_confined(&cluster.ca(), &limits));
+    let wide_key = grant_key(cluster).await;
+    let own_key = wide_key.confined_to(&limits);
+    let refusal = async |call: Call, payload: &[u8]| {
+        let answer = peer.call_with(&place.address, Role::Node, call, Bytes::copy_from_slice(payload)).await;
+        answer.err().map(|error| error.code().expect("an answer"))
+    };
+
+    for (grant, expected) in [
+        (own_key.issue(&holder, Scope::Read(extent), now), None),
+        (Bytes::new(), Some(ErrorCode::Forbidden)),
+        (wide_key.issue(&holder, Scope::Read(extent), now), Some(ErrorCode::Forbidden)),
+        (own_key.issue(&holder, Scope::Read(ExtentId(1)), now), Some(ErrorCode::Forbidden)),
+    ] {
+        let read = wire::ReadShard { shard: shard(extent), disk: place.disk, grant, ..Default::default() };
+        assert_eq!(refusal(read.into_call(), b"").await, expected);
+    }
+
+    let (payload, mut crc) = ([5; 64], codec::Crc32c::new());
+    crc.update(&payload);
+    let read = wire::ReadShard { shard: shard(extent), disk: place.disk, ..Default::default() };
+    let stored = Peer::of(&cluster.ca(), "node/9").call(&place.address, Role::Node, read.into_call()).await;
+    let (stored, _) = stored.and_then(|reply| reply.of::<wire::ReadShard>()).expect("a shard");
+    let hint = ObjectHint::decode(proto::hint::without_digests(&stored.hint)).expect("a hint");
+    for (name, key_of_grant, expected) in [
+        ("outside", &own_key, Some(ErrorCode::Forbidden)),
+        ("in/a", &wide_key, Some(ErrorCode::Forbidden)),
+        ("in/a", &own_key, None),
+    ] {
+        let write = wire::WriteShard {
+            shard: shard(ExtentId::new(now, 2)),
+            disk: place.disk,
+            epoch: placement.epoch,
+            tenant_tag: TenantTag::of(bucket.tenant()).0,
+            block_crc32c: vec![crc.finish()],
+            grant: key_of_grant.issue(&holder, Scope::Write(now), now),
+            hint: ObjectHint { key: key(name), ..hint.clone() }.encode(),
+            ..Default::default()
+        };
+        assert_eq!(refusal(write.into_call(), &payload).await, expected, "{name}");
     }
 }
 

@@ -13,11 +13,11 @@ use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 
 const STRIPE: u64 = 4 << 20;
 
-async fn start() -> TestCluster {
+pub(crate) async fn start() -> TestCluster {
     TestCluster::start_with(program::path("cadoled")).await.expect("a cluster")
 }
 
-fn clusterctl(test: &TestCluster, line: &str) -> Command {
+pub(crate) fn clusterctl(test: &TestCluster, line: &str) -> Command {
     let mut command = Command::new(program::path("clusterctl"));
     command.env("CADOLE_CONFIG", test.directory().join("clusterctl.toml")).args(line.split(' '));
     command
@@ -28,7 +28,7 @@ async fn upload_bytes_become(bucket: &Bucket, bytes: u64) {
     eventually("the uploads have the expected bytes", are_there).await;
 }
 
-fn inner(error: &std::io::Error) -> &Error {
+pub(crate) fn inner(error: &std::io::Error) -> &Error {
     error.get_ref().and_then(|error| error.downcast_ref()).expect("an error of the library")
 }
 
@@ -46,7 +46,8 @@ async fn a_test_cluster_cleans_up() {
         None
     );
     test.bucket().put("small", vec![1; 64 << 10]).await.expect("two copies are enough");
-    test.bucket().put("b", content.bytes()).await.expect_err("four shards are too few");
+    let receipt = test.bucket().put("b", content.bytes()).await.expect("two racks have enough disks");
+    assert!(receipt.below_policy, "{receipt}");
     test.restart("rack-1").await.expect("started");
     test.bucket().put("b", content.bytes()).await.expect("the rack serves at once");
     test.kill("metas").await.expect("killed");

@@ -33,7 +33,10 @@ const NEEDS: [(&str, Provide); 15] = [
     ("clusters::s3::more_programs", tools::link_s3_clients),
     ("clusters::s3::programs_prune", |_| install([&packages::PGBACKREST, &packages::SKOPEO])),
     ("clusters::s3::programs_prune", tools::link_applications),
-    ("clusters::{library::,objects::programs_of,released::api,services::}", services::build),
+    (
+        "clusters::{encryption::objects_of_services,library::,objects::programs_of,released::api,services::}",
+        services::build,
+    ),
 ];
 
 /// Cadole's own programs, with the tests that start them.

@@ -8,8 +8,16 @@ use anyhow::Context;
 use support::{run, tree};
 
 /// The packages that services compile.
-const PACKAGES: [&str; 6] =
-    ["cadole-proto", "cadole-codec", "cadole-env", "cadole-os", "cadole-client", "cadole"];
+const PACKAGES: [&str; 8] = [
+    "cadole-proto",
+    "cadole-codec",
+    "cadole-env",
+    "cadole-os",
+    "cadole-client",
+    "cadole-keys",
+    "cadole-objects",
+    "cadole",
+];
 /// The programs in `tests` that were written for the releases.
 const RELEASED: [&str; 3] = ["released-api", "released-api-2", "released-api-3"];
 

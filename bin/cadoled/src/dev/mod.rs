@@ -89,8 +89,25 @@ enum Command {
         #[arg(required = true)]
         names: Vec<String>,
     },
+    /// Stop daemons with SIGSTOP, so that they keep their connections and answer nothing.
+    Pause {
+        /// Names of the daemons.
+        #[arg(required = true)]
+        names: Vec<String>,
+    },
+    /// Let paused daemons go on.
+    Resume {
+        /// Names of the daemons.
+        #[arg(required = true)]
+        names: Vec<String>,
+    },
+    /// Add the S3 gateway s3-1 to a running temporary cluster. DIR/s3-1/env then has the settings of S3 clients.
+    Gateway,
     /// List the daemons and show which of them are running.
     Ps,
+    /// Remove a temporary cluster when the standard input ends.
+    #[command(hide = true)]
+    CleanUp,
 }
 
 /// Carries out the command and returns the text to print.
@@ -117,6 +134,18 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
             let lines = lines.iter().filter(|(_, daemons)| !daemons.is_empty());
             Ok(Vec::from_iter(lines.map(|(state, daemons)| listed(state, daemons))).join("\n"))
         }
+        Some(Command::Pause { names }) => {
+            let daemons = select(&dir, names)?;
+            daemons.iter().try_for_each(Daemon::pause)?;
+            Ok(listed("paused", &daemons))
+        }
+        Some(Command::Resume { names }) => {
+            let daemons = select(&dir, names)?;
+            daemons.iter().for_each(|daemon| daemon.signal(rustix::process::Signal::CONT));
+            Ok(listed("resumed", &daemons))
+        }
+        Some(Command::Gateway) => temporary::add_gateway(&dir),
+        Some(Command::CleanUp) => temporary::clean_up_at_end_of_input(&dir),
         Some(Command::Ps) => {
             let line = |daemon: &Daemon| match daemon.pid() {
                 Some(pid) => format!("{:<8} runs as process {pid}", daemon.name()),

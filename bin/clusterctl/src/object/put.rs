@@ -10,7 +10,7 @@ use client::{Bucket, GetError, Precondition, PutError, PutOptions, Receipt};
 use indicatif::ProgressBar;
 use os::Host;
 use proto::limits::INLINE_BYTES_MAX;
-use proto::{ObjectKey, Version, printable};
+use proto::{ErrorCode, Failure, ObjectKey, Version, printable};
 use serde::Serialize;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use tokio::signal::unix::{SignalKind, signal};
@@ -106,6 +106,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let bucket = OnceCell::new();
     let connect = async || {
         let found = arguments.target.bucket(session).await?;
+        check_is_plain(&found).await?;
         Ok(bucket.get_or_init(|| found).clone())
     };
     let put = async {
@@ -129,6 +130,22 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     ended.or_else(|signal| {
         signal_hook::low_level::emulate_default_handler(signal).map(|()| Ok(ExitCode::FAILURE))
     })?
+}
+
+/// This command has no keys. The cluster would refuse its plain bytes only when they are on the disks, and not for operators.
+async fn check_is_plain(bucket: &Bucket<Host>) -> Result<(), PutError> {
+    match bucket.settings().await {
+        Ok(settings) if settings.encrypts => {
+            let text = format!(
+                "bucket {} asks for encryption, and this command cannot encrypt: use an S3 client, or the crate cadole",
+                bucket.name()
+            );
+            Err(client::Error::Refused(Failure::new(ErrorCode::WrongBucketState, text)).into())
+        }
+        Err(error @ client::Error::Unavailable(_)) => Err(error.into()),
+        // The put reports a refusal in its own words.
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
 /// Waits for a signal, unless the parent process has had it ignored.

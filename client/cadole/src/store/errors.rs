@@ -16,6 +16,9 @@ pub(super) fn at(location: &Path, error: impl Into<crate::Error>) -> Error {
     let error = error.into();
     let path = location.to_string();
     match error.code() {
+        _ if matches!(error, crate::Error::Encrypted { .. }) => {
+            Error::NotSupported { source: Box::new(error) }
+        }
         _ if error.is_not_found() => Error::NotFound { path, source: Box::new(error) },
         Some(ErrorCode::Forbidden) => Error::PermissionDenied { path, source: Box::new(error) },
         Some(ErrorCode::PreconditionFailed) => Error::Precondition { path, source: Box::new(error) },
@@ -30,10 +33,6 @@ pub(super) fn refused(location: &Path, is_create: bool, error: impl Into<crate::
         Error::Precondition { path, source } if is_create => Error::AlreadyExists { path, source },
         error => error,
     }
-}
-
-pub(super) fn not_found(location: &Path) -> Error {
-    Error::NotFound { path: location.to_string(), source: "it was deleted".into() }
 }
 
 pub(super) fn keeps_changing(location: &Path) -> Error {

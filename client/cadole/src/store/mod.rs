@@ -4,7 +4,7 @@
 //! - The ETag of an object is its version, which differs from the ETag that S3 gateways give.
 //! - [`ObjectMeta::version`] is present when the bucket keeps older versions.
 //! - A copy has the attributes and tags of its source. It has the default retention of the bucket, never the lock of its source.
-//! - An object that an S3 gateway has encrypted can be listed and copied. Only a gateway can read it.
+//! - Objects are encrypted and decrypted as by [`Bucket`]. One that [only a gateway can read](crate::Error::Encrypted) gives `NotSupported`.
 //! - Multipart uploads, tags and attributes other than the content type and metadata need a cluster whose last upgrade is
 //!   finalized.
 
@@ -25,18 +25,18 @@ use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedLis
 use object_store::path::Path;
 use object_store::{
     Attributes, CopyMode, CopyOptions, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload,
-    ObjectMeta, ObjectStore, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
-    UpdateVersion,
+    ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult,
+    RenameOptions, RenameTargetMode, Result, UpdateVersion,
 };
-use os::Host;
 use proto::limits::{LIST_PAGE_MAX, NULL_VERSION};
 use proto::wire::Versioning;
 use proto::{ObjectKey, Timestamp, Version};
 
+use crate::bucket::Bucket;
 use crate::get::Object;
 use crate::list::pages;
 use attributes::StoredMetadata;
-use errors::{at, elsewhere, keeps_changing, not_found, refused};
+use errors::{at, elsewhere, keeps_changing, refused};
 
 /// How often a get begins while other programs replace its object.
 const ATTEMPTS_MAX: u32 = 4;
@@ -46,17 +46,19 @@ const ATTEMPTS_MAX: u32 = 4;
 /// Reads and lists may be dropped at any time. A put, copy or delete that is dropped may or may not have been carried
 /// out. The parts of a multipart upload that was never completed are deleted after a week.
 #[derive(Clone, Debug)]
-pub struct BucketStore(client::Bucket<Host>);
+pub struct BucketStore(Bucket);
 
 impl BucketStore {
-    pub(crate) fn new(bucket: client::Bucket<Host>) -> Self {
+    pub(crate) fn new(bucket: Bucket) -> Self {
         Self(bucket)
     }
 
     async fn describe(&self, location: &Path, version: Option<Version>) -> Result<S3Object> {
-        let found = self.0.describe(&key(location)?, version.map_or(0, |version| version.0)).await;
-        let (found, _) = found.map_err(|error| at(location, error))?;
-        if found.is_marker { Err(not_found(location)) } else { Ok(found) }
+        let key = key(location)?;
+        self.0
+            .run("head", key.as_bytes(), self.0.objects.describe(&key, version))
+            .await
+            .map_err(|error| at(location, error))
     }
 
     /// Checks the conditions of a get on one version, and waits for the first bytes of that version. Returns `None` if the
@@ -67,26 +69,20 @@ impl BucketStore {
         version: Option<Version>,
         options: &GetOptions,
     ) -> Result<Option<GetResult>> {
-        let (key, version) = (key(location)?, version.map_or(0, |version| version.0));
-        let get = self.0.get_version(&key, version, client::GetOptions::default());
-        let mut stream = get.await.map_err(|error| at(location, error))?;
-        let found = stream.s3_object().clone();
-        if found.is_marker {
-            return Err(not_found(location));
-        }
+        let key = key(location)?;
+        let located = self
+            .0
+            .run("get", key.as_bytes(), self.0.objects.find(&key, version))
+            .await
+            .map_err(|error| at(location, error))?;
+        let found = located.object().clone();
         let meta = meta(&found)?;
         options.check_preconditions(&meta)?;
-        if found.facts.encryption.is_some() {
-            return Err(object_store::Error::NotSupported { source: crate::Error::Encrypted { key }.into() });
-        }
-        if let Some(range) = &options.range {
-            let range = range.as_range(meta.size).map_err(elsewhere)?;
-            if range.is_empty() {
-                return Ok(Some(get_result(empty().boxed(), meta, range, &found)));
-            }
-            stream.narrow(range).map_err(|error| at(location, error))?;
-        }
-        let mut object = Object::new(stream);
+        let range =
+            options.range.as_ref().map(|range| range.as_range(meta.size)).transpose().map_err(elsewhere)?;
+        let download =
+            os::own_runtime::inside(located.open(range)).await.map_err(|error| at(location, error))?;
+        let mut object = Object::new(self.0.clone(), download);
         let first = match object.try_next().await {
             Err(crate::Error::Get(GetError::Changed { .. })) => return Ok(None),
             first => first.map_err(|error| at(location, error))?,
@@ -106,7 +102,7 @@ impl BucketStore {
 
 impl fmt::Display for BucketStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Cadole({}/{})", self.0.tenant(), self.0.name())
+        write!(f, "Cadole({}/{})", self.0.client().tenant(), self.0.name())
     }
 }
 
@@ -130,8 +126,9 @@ impl ObjectStore for BucketStore {
         };
         let pieces: VecDeque<Bytes> = payload.into_iter().collect();
         let key = key(location)?;
-        let put = self.0.put_described(&key, pieces, put, facts);
+        let put = self.0.run("put", key.as_bytes(), self.0.objects.put(&key, pieces, put, facts));
         let (receipt, versioning) = put.await.map_err(|error| refused(location, is_create, error))?;
+        self.0.calls.note_put(receipt.size);
         Ok(put_result(receipt.version, versioning))
     }
 
@@ -167,7 +164,10 @@ impl ObjectStore for BucketStore {
                 async move {
                     let keys: Vec<_> =
                         locations.iter().map(|location| Ok((key(location)?, 0))).collect::<Result<_>>()?;
-                    bucket.delete_many(&keys).await.map_err(elsewhere)?;
+                    bucket
+                        .run("delete_many", b"", bucket.client().delete_many(&keys))
+                        .await
+                        .map_err(elsewhere)?;
                     Ok(iter(locations.into_iter().map(Ok)))
                 }
             });
@@ -190,8 +190,8 @@ impl ObjectStore for BucketStore {
         let (prefix, delimiter) = (folder(prefix), Bytes::from_static(b"/"));
         let mut all = S3ObjectPage::default();
         let options = ListOptions { prefix, delimiter, ..ListOptions::default() }.after(b"");
-        let Some(mut listing) = options.map(|options| self.0.list(options)) else { return list_result(&all) };
-        while let Some(page) = listing.next_s3_page().await.map_err(elsewhere)? {
+        let mut pages = pages(&self.0, options).boxed();
+        while let Some(page) = pages.try_next().await.map_err(elsewhere)? {
             all.objects.extend(page.objects);
             all.prefixes.extend(page.prefixes);
         }
@@ -200,12 +200,25 @@ impl ObjectStore for BucketStore {
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
         let is_create = matches!(options.mode, CopyMode::Create);
-        let copy = crate::Bucket::new(self.0.clone()).copy(from.as_ref(), to.as_ref());
+        let copy = self.0.copy(from.as_ref(), to.as_ref());
         match if is_create { copy.if_absent() } else { copy }.await {
             Ok(_) => Ok(()),
             Err(error @ crate::Error::Get(_)) => Err(at(from, error)),
             Err(error) => Err(refused(to, is_create, error)),
         }
+    }
+
+    async fn rename_opts(&self, from: &Path, to: &Path, options: RenameOptions) -> Result<()> {
+        let mode = match options.target_mode {
+            RenameTargetMode::Overwrite => CopyMode::Overwrite,
+            RenameTargetMode::Create => CopyMode::Create,
+        };
+        // A copy and a delete would lose the object.
+        if from == to && mode == CopyMode::Overwrite {
+            return self.describe(from, None).await.map(drop);
+        }
+        self.copy_opts(from, to, CopyOptions { mode, extensions: options.extensions }).await?;
+        self.delete(from).await
     }
 }
 
@@ -223,12 +236,7 @@ impl PaginatedListStore for BucketStore {
             Some(token) => Some(ListOptions { token: token.into(), ..all }),
             None => all.after(options.offset.unwrap_or_default().as_bytes()),
         };
-        let page = match selected {
-            Some(selected) => {
-                self.0.list(selected).next_s3_page().await.map_err(elsewhere)?.unwrap_or_default()
-            }
-            None => S3ObjectPage::default(),
-        };
+        let page = pages(&self.0, selected).boxed().try_next().await.map_err(elsewhere)?.unwrap_or_default();
         let token = String::from_utf8_lossy(&page.token).into_owned();
         Ok(PaginatedListResult {
             result: list_result(&page)?,

@@ -2,24 +2,22 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::future::ready;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use client::Precondition;
 use futures_util::FutureExt;
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{
     MultipartId, MultipartUpload, PutMultipartOptions, PutPayload, PutResult, Result, UploadPart,
 };
-use os::Host;
-use proto::{CommandId, ObjectKey, wire};
+use proto::{CommandId, InvalidInput, ObjectKey, wire};
 
 use super::attributes::StoredMetadata;
 use super::errors::{at, elsewhere};
 use super::{BucketStore, key, put_result};
+use crate::bucket::Bucket;
 
 /// An upload in progress. If the upload is dropped, the cluster deletes its parts after a week.
 pub(super) struct Upload {
@@ -29,7 +27,7 @@ pub(super) struct Upload {
 
 /// The state that all parts of an upload share.
 struct Open {
-    bucket: client::Bucket<Host>,
+    bucket: Bucket,
     location: Path,
     key: ObjectKey,
     id: CommandId,
@@ -37,7 +35,7 @@ struct Open {
 
 impl Upload {
     pub(super) async fn begin(
-        bucket: &client::Bucket<Host>,
+        bucket: &Bucket,
         location: &Path,
         options: &PutMultipartOptions,
     ) -> Result<Self> {
@@ -45,7 +43,10 @@ impl Upload {
             StoredMetadata::new(&options.attributes, &options.tags)?;
         let create = wire::CreateUpload { content_type, user_metadata, s3: facts, ..Default::default() };
         let key = key(location)?;
-        let id = bucket.create_upload(&key, create).await.map_err(|error| at(location, error))?;
+        let id = bucket
+            .run("create_upload", key.as_bytes(), bucket.objects.create_multipart(&key, create))
+            .await
+            .map_err(|error| at(location, error))?;
         let open = Open { bucket: bucket.clone(), location: location.clone(), key, id };
         Ok(Self { open: Arc::new(open), parts: 0 })
     }
@@ -54,11 +55,15 @@ impl Upload {
 impl Open {
     /// Parts are numbered from 1.
     async fn put_part(&self, number: u32, payload: PutPayload) -> Result<()> {
-        let size = Some(payload.content_length() as u64);
+        let size = payload.content_length() as u64;
         let pieces: VecDeque<Bytes> = payload.into_iter().collect();
-        let facts = ready(Ok(Some(wire::S3Facts::default())));
-        let put = self.bucket.put_part(&self.key, (self.id, number), pieces, size, Bytes::new(), facts);
-        put.await.map(drop).map_err(|error| at(&self.location, error))
+        let put = self.bucket.objects.put_part(&self.key, (self.id, number), pieces, Some(size));
+        self.bucket
+            .run("put_part", self.key.as_bytes(), put)
+            .await
+            .map_err(|error| at(&self.location, error))?;
+        self.bucket.calls.note_put(size);
+        Ok(())
     }
 
     /// Assembles the object from parts 1 to `parts`.
@@ -67,15 +72,18 @@ impl Open {
             // An empty object needs a part, too.
             self.put_part(1, PutPayload::new()).await?;
         }
-        let parts = (1..=parts.max(1)).map(|number| wire::NamedPart { number, md5: Bytes::new() }).collect();
-        let (facts, condition) = (wire::S3Facts::default(), Precondition::None);
-        let made = self.bucket.complete_upload(&self.key, self.id, parts, facts, condition).await;
+        let complete = self.bucket.objects.complete_multipart(&self.key, self.id, parts.max(1));
+        let made = self.bucket.run("complete_upload", self.key.as_bytes(), complete).await;
         let made = made.map_err(|error| at(&self.location, error))?;
         Ok(put_result(made.version, made.versioning))
     }
 
     async fn abort(&self) -> Result<()> {
-        self.bucket.abort_upload(&self.key, self.id).await.map_err(|error| at(&self.location, error))
+        let abort = self.bucket.client().abort_upload(&self.key, self.id);
+        self.bucket
+            .run("abort_upload", self.key.as_bytes(), abort)
+            .await
+            .map_err(|error| at(&self.location, error))
     }
 }
 
@@ -142,6 +150,15 @@ impl MultipartStore for BucketStore {
         id: &MultipartId,
         parts: Vec<PartId>,
     ) -> Result<PutResult> {
+        for (number, part) in (1_usize..).zip(&parts) {
+            if part.content_id != number.to_string() {
+                let text = format!(
+                    "place {number} of the list has the part {:?}: name the parts in the order of their indexes, without a gap",
+                    part.content_id
+                );
+                return Err(elsewhere(InvalidInput::new(text)));
+            }
+        }
         self.upload(location, id)?.complete(u32::try_from(parts.len()).map_err(elsewhere)?).await
     }
 

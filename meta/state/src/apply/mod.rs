@@ -22,6 +22,7 @@ pub(crate) mod repairs;
 pub mod restored;
 pub(crate) mod subject;
 mod tasks;
+mod withdraw;
 
 use env::{KvRead, StorageError};
 use proto::commands::AuditContext;

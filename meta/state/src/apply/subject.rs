@@ -84,6 +84,7 @@ fn place<'a>(state: &'a MetaState, action: &'a Action) -> Option<(&'a str, &'a s
         Action::Purge(wire::Purge { tenants, .. }) if tenants.len() == 1 => Some((&tenants[0], "")),
         Action::Expire(expire) => state.names_of(BucketId(expire.bucket)),
         Action::CreateTenant(wire::CreateTenant { tenant, .. })
+        | Action::Withdraw(wire::Withdraw { tenant, .. })
         | Action::Freeze(wire::Freeze { tenant, .. })
         | Action::Thaw(wire::Thaw { tenant, .. })
         | Action::AddTenantKey(wire::AddTenantKey { tenant, .. })

@@ -263,7 +263,7 @@ impl SiteLayer {
             }
             let found = ObjectEntry::read(tx, id, &key)?;
             check_precondition(arrival.precondition.as_ref(), found.version())?;
-            rechecks::check_plain_bucket(tx, bucket, row.s3.as_ref())?;
+            rechecks::check_plain_bucket(tx, self.level(), bucket, row.s3.as_ref())?;
             if import.is_restore || row.is_marker {
                 self.check_tenant_key(&of.tenant, row.s3.as_ref())?;
             } else {

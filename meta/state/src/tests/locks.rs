@@ -221,6 +221,7 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             StartMaintenance => message!(StartMaintenance, command_id: id, of: super::node(1), duration_ms: 1000_u64),
             EndMaintenance => message!(EndMaintenance, command_id: id, of: super::node(1)),
             SetNodeLimits => message!(SetNodeLimits, command_id: id),
+            Withdraw => message!(Withdraw, tenant: "t", command: id),
             ClearDisk => message!(ClearDisk, disk: disk, command_id: id),
             NoteDisk => wire::NoteDisk { disk, became_slow: true, ..Default::default() },
             ExpireMaintenance => wire::ExpireMaintenance { node: 1, until_ms: 0 },

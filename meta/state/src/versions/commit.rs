@@ -53,7 +53,7 @@ impl VersionLayer {
         let bucket = self.bucket(&commit.tenant, &commit.bucket)?;
         self.check_new_lock(bucket, s3)?;
         self.check_new_acl(tx, bucket, s3)?;
-        rechecks::check_plain_bucket(tx, bucket, s3)?;
+        rechecks::check_plain_bucket(tx, self.level(), bucket, s3)?;
         self.check_encryption(&commit.tenant, s3)?;
         let bucket_id = BucketId(bucket.id);
         let profiles = self.profiles_of(bucket);

@@ -23,7 +23,7 @@ impl VersionLayer {
         let to = self.bucket(&copy.tenant, &copy.bucket)?;
         self.check_new_lock(to, copy.s3.as_ref())?;
         self.check_new_acl(tx, to, copy.s3.as_ref())?;
-        rechecks::check_plain_bucket(tx, to, copy.s3.as_ref())?;
+        rechecks::check_plain_bucket(tx, self.level(), to, copy.s3.as_ref())?;
         self.check_encryption(&copy.tenant, copy.s3.as_ref())?;
         let (from_bucket, bucket) = (BucketId(from.id), BucketId(to.id));
         let latest = ObjectEntry::read(tx, from_bucket, from_key.as_bytes())?;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use proto::prost::Message;
 use proto::wire::command::Action;
-use proto::{ErrorCode, wire};
+use proto::{ErrorCode, Level, wire};
 
 use super::s3_metadata::MAC_BYTES;
 use crate::db::error::{Result, corrupt, invalid, refuse};
@@ -34,20 +34,30 @@ pub(crate) fn stored(facts: Option<wire::S3Facts>) -> Option<wire::S3Facts> {
     facts.map(|facts| wire::S3Facts { assumes_plain_bucket: false, ..facts })
 }
 
-/// Refuses an unencrypted object if its bucket has begun to ask for encryption since the gateway looked.
+/// Refuses an unencrypted object if its bucket has begun to ask for encryption since the gateway looked. From level 5 on, no service
+/// puts such an object, whether it has looked or not.
 pub(crate) fn check_plain_bucket(
     tx: &Tx<'_>,
+    level: Level,
     bucket: &wire::BucketRow,
     facts: Option<&wire::S3Facts>,
 ) -> Result<()> {
-    if !facts.is_some_and(|facts| facts.assumes_plain_bucket) {
+    let assumes_plain_bucket = facts.is_some_and(|facts| facts.assumes_plain_bucket);
+    let is_plain = facts.is_none_or(|facts| facts.encryption.is_none());
+    let is_of_service = level >= Level::SERVICES && tx.caller.as_ref().is_some_and(wire::Holder::is_service);
+    if !(assumes_plain_bucket || is_plain && is_of_service) {
         return Ok(());
     }
     let settings = tx.get(t::BUCKET_SETTINGS, &t::number_key(bucket.id))?.unwrap_or_default();
     let settings = wire::BucketEncryption::decode(settings)
         .map_err(|error| corrupt("a row of bucket_settings does not parse").because(error))?;
     if settings.encrypts {
-        let sentence = format!("bucket {} asks for encryption now: send the object again", bucket.name);
+        let remedy = if assumes_plain_bucket {
+            " now: send the object again"
+        } else {
+            ": put the object with the crate cadole of 0.5.0 or later, or through an S3 gateway"
+        };
+        let sentence = format!("bucket {} asks for encryption{remedy}", bucket.name);
         return Err(refuse(ErrorCode::WrongBucketState, sentence));
     }
     Ok(())

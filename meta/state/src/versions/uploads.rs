@@ -93,7 +93,7 @@ impl VersionLayer {
         let bucket = self.bucket(&create.tenant, &create.bucket)?;
         self.check_new_lock(bucket, create.s3.as_ref())?;
         self.check_new_acl(tx, bucket, create.s3.as_ref())?;
-        rechecks::check_plain_bucket(tx, bucket, create.s3.as_ref())?;
+        rechecks::check_plain_bucket(tx, self.level(), bucket, create.s3.as_ref())?;
         self.check_encryption(&create.tenant, create.s3.as_ref())?;
         let bucket = bucket.id;
         let id = command_id(&create.command_id)?;

@@ -13,7 +13,7 @@ use rustls::{ContentType, ExtractedSecrets};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::records::{HEADER_BYTES, Records, parse_header};
-use crate::certificate::Certificate;
+use crate::certificate::Shown;
 use crate::net::tls;
 
 /// The most bytes that a peer may send in its handshake.
@@ -56,7 +56,7 @@ impl Session for UnbufferedServerConnection {
 pub(super) async fn handshake<T: AsyncRead + AsyncWrite + Unpin>(
     mut socket: T,
     mut session: impl Session,
-) -> io::Result<(Records<T>, Result<Certificate, String>)> {
+) -> io::Result<(Records<T>, Result<Shown, String>)> {
     let (mut input, mut received_bytes) = (Vec::new(), 0);
     loop {
         let mut output = Vec::new();

@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::frame::{Frame, HEADER_BYTES, Kind};
 use super::handshake::handshake;
 use super::records::Records;
-use crate::certificate::Certificate;
+use crate::certificate::Shown;
 
 /// The most TCP connections of a process.
 const SOCKETS_MAX: usize = 8192;
@@ -52,7 +52,7 @@ pub(in crate::net) struct Socket {
 /// A socket after its handshake.
 pub(in crate::net) struct Secured {
     pub(super) stream: Records<TcpStream>,
-    peer: Result<Certificate, String>,
+    peer: Result<Shown, String>,
     pub(super) descriptor: SemaphorePermit<'static>,
 }
 
@@ -98,7 +98,7 @@ impl Socket {
 
 impl Secured {
     /// The identity in the peer's certificate, which the handshake has verified.
-    pub(in crate::net) fn peer(&self) -> Result<Certificate, String> {
+    pub(in crate::net) fn peer(&self) -> Result<Shown, String> {
         self.peer.clone()
     }
 }

@@ -18,6 +18,7 @@ pub(super) struct End {
     side: Side,
     peer_address: String,
     peer_serial: Serial,
+    peer_confinement: Option<proto::Confinement>,
 }
 
 impl End {
@@ -58,7 +59,8 @@ pub struct SimConnection(Arc<End>);
 impl SimConnection {
     pub(super) fn new(conn: Arc<Conn>, side: Side, peer_address: String) -> Self {
         let peer_serial = conn.life(side.other()).host.serial();
-        Self(Arc::new(End { conn, side, peer_address, peer_serial }))
+        let peer_confinement = crate::lock(&conn.life(side.other()).host.confinement).clone();
+        Self(Arc::new(End { conn, side, peer_address, peer_serial, peer_confinement }))
     }
 
     fn streams(&self, stream: StreamId) -> (SimSend, SimRecv) {
@@ -77,6 +79,10 @@ impl Connection for SimConnection {
 
     fn peer_serial(&self) -> &Serial {
         &self.0.peer_serial
+    }
+
+    fn peer_confinement(&self) -> Option<&proto::Confinement> {
+        self.0.peer_confinement.as_ref()
     }
 
     fn peer_address(&self) -> String {

@@ -71,6 +71,7 @@ const KINDS: &[Kind] = &[
     (9, Subject::Approvals, true, operators::request),
     (7, Subject::Approvals, true, operators::approve),
     (7, Subject::Keys, true, keys::command),
+    (1, Subject::Uploads, false, tenants::withdraw),
 ];
 
 /// A call and its sender. The signature of a change is still missing.

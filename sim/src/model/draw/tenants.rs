@@ -73,6 +73,11 @@ pub(super) fn delete_many(draw: &Draw<'_>, target: Target) -> Call {
     call!(DeleteObjects { tenant, bucket, keys, versions, command_id, bypass: draw.chance(30) })
 }
 
+/// The id of an upload is that of a command that was carried out.
+pub(super) fn withdraw(draw: &Draw<'_>, Target { tenant, upload, command_id, .. }: Target) -> Call {
+    call!(Withdraw { tenant, command: if draw.chance(50) { upload } else { command_id } })
+}
+
 pub(super) fn set_tags(
     draw: &Draw<'_>,
     Target { tenant, bucket, key, version, command_id, .. }: Target,

@@ -1,6 +1,6 @@
 //! Encrypted objects, tenant keys and sealing keys, through the code of gateways and operators.
 
-mod site;
+pub(crate) mod site;
 mod storms;
 
 use std::future::ready;

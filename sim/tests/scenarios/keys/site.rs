@@ -22,29 +22,29 @@ use s3::{Gateway, Limits, RequestContext, Settings};
 use sim::world::cluster::{BUCKET, Cluster, PROFILE};
 use simhost::{SimEnv, Stream};
 
-pub(super) type Client = client::Cluster<SimEnv>;
+pub(crate) type Client = client::Cluster<SimEnv>;
 
 /// The name of a tenant is also the id of its access key.
-pub(super) const TENANTS: [&str; 3] = ["dijon", "beaune", "autun"];
+pub(crate) const TENANTS: [&str; 3] = ["dijon", "beaune", "autun"];
 const LIMITS: Limits = Limits { memory_bytes: 1 << 26, part_bytes_min: 0 };
 
-pub(super) struct Site {
-    pub(super) cluster: Arc<Cluster>,
-    pub(super) alice: Client,
-    pub(super) bob: Client,
+pub(crate) struct Site {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) alice: Client,
+    pub(crate) bob: Client,
 }
 
-pub(super) async fn connect(cluster: &Cluster, role: &str, name: &str) -> Client {
+pub(crate) async fn connect(cluster: &Cluster, role: &str, name: &str) -> Client {
     let host = cluster.world.add_host(name, format!("{role}/{name}").parse().unwrap());
     Client::connect(host.boot(), client::Options::new(cluster.meta_addresses())).await.unwrap()
 }
 
-pub(super) fn legacy_ring() -> SealingKeyRing {
+pub(crate) fn legacy_ring() -> SealingKeyRing {
     SealingKeyRing::parse(&"07".repeat(32)).unwrap()
 }
 
 impl Site {
-    pub(super) async fn new(cluster: &Arc<Cluster>, ring: &SealingKeyRing) -> Self {
+    pub(crate) async fn new(cluster: &Arc<Cluster>, ring: &SealingKeyRing) -> Self {
         let (alice, bob) =
             (connect(cluster, "operator", "alice").await, connect(cluster, "operator", "bob").await);
         for tenant in TENANTS {
@@ -67,7 +67,7 @@ impl Site {
     }
 
     /// A gateway that sends no reports, and so learns nothing from their replies.
-    pub(super) async fn silent_gateway(&self, name: &str, ring: &SealingKeyRing) -> Gateway<SimEnv> {
+    pub(crate) async fn silent_gateway(&self, name: &str, ring: &SealingKeyRing) -> Gateway<SimEnv> {
         let client = connect(&self.cluster, "gateway", name).await;
         // Each stripe of a put becomes a part.
         client.set_part_time(Duration::ZERO);
@@ -75,7 +75,7 @@ impl Site {
         Gateway::new(client.env().clone(), client, ring.clone(), settings)
     }
 
-    pub(super) async fn gateway(&self, name: &str, ring: &SealingKeyRing) -> Gateway<SimEnv> {
+    pub(crate) async fn gateway(&self, name: &str, ring: &SealingKeyRing) -> Gateway<SimEnv> {
         let gateway = self.silent_gateway(name, ring).await;
         let reporter = gateway.clone();
         gateway.env().spawn().spawn("reports", async move { match reporter.report_key_uses().await {} });
@@ -83,13 +83,13 @@ impl Site {
     }
 
     /// The steps of a rotation between the two changes of the file.
-    pub(super) async fn reseal_and_retire(&self, ring: &SealingKeyRing) -> Result<(), KeyError> {
+    pub(crate) async fn reseal_and_retire(&self, ring: &SealingKeyRing) -> Result<(), KeyError> {
         assert_eq!(rotation::reseal(&self.alice, ring, |_| ()).await?.unopened, [""; 0]);
         let retire = Change::RetireSealingKeys(rotation::retirement(&self.alice, ring).await?);
         Ok(self.alice.admin().request_change(retire).await.map(drop)?)
     }
 
-    pub(super) async fn erase(&self, tenant: &str) -> Result<(), KeyError> {
+    pub(crate) async fn erase(&self, tenant: &str) -> Result<(), KeyError> {
         let row = self.alice.tenant_keys(&tenant.parse().unwrap()).await?.keys.unwrap();
         if !row.is_erased {
             let erase =
@@ -101,14 +101,14 @@ impl Site {
     }
 
     /// The stage that `clusterctl tenant erase` would report with this file. It waits for a leader.
-    pub(super) async fn erasure(&self, tenant: &str, ring: &SealingKeyRing) -> rotation::ErasureStage {
+    pub(crate) async fn erasure(&self, tenant: &str, ring: &SealingKeyRing) -> rotation::ErasureStage {
         let ask = async || self.alice.tenant_keys(&tenant.parse().unwrap()).await;
         let reply = self.cluster.persist(Duration::from_mins(10), Duration::from_secs(1), ask).await.unwrap();
         rotation::ErasureStage::of(&reply.keys.unwrap(), &reply.sealing.unwrap(), ring)
     }
 
     /// Removes a sealing key without waiting for the end of older backups.
-    pub(super) async fn remove_key(
+    pub(crate) async fn remove_key(
         &self,
         ring: &mut SealingKeyRing,
         id: KeyId,
@@ -120,20 +120,20 @@ impl Site {
 
 /// An encrypted object. Its number decides its key, its bytes, its kind of encryption, and whether it has parts.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Object {
-    pub(super) tenant: &'static str,
-    pub(super) number: u64,
-    pub(super) size: usize,
+pub(crate) struct Object {
+    pub(crate) tenant: &'static str,
+    pub(crate) number: u64,
+    pub(crate) size: usize,
 }
 
 impl Object {
-    pub(super) fn bytes(self) -> Bytes {
+    pub(crate) fn bytes(self) -> Bytes {
         let mut bytes = vec![0; self.size];
         Stream::new(self.number).fill(&mut bytes);
         bytes.into()
     }
 
-    pub(super) async fn context(
+    pub(crate) async fn context(
         self,
         gateway: &Gateway<SimEnv>,
     ) -> Result<RequestContext<SimEnv>, s3::Error> {
@@ -142,7 +142,7 @@ impl Object {
         Ok(gateway.context(signer.caller.clone()))
     }
 
-    pub(super) async fn put(self, gateway: &Gateway<SimEnv>) -> Result<PutResult, s3::Error> {
+    pub(crate) async fn put(self, gateway: &Gateway<SimEnv>) -> Result<PutResult, s3::Error> {
         if self.number.is_multiple_of(2) {
             return self.put_from(gateway, self.bytes()).await;
         }
@@ -163,7 +163,7 @@ impl Object {
         .await
     }
 
-    pub(super) async fn put_from(
+    pub(crate) async fn put_from(
         self,
         gateway: &Gateway<SimEnv>,
         source: impl Source,
@@ -174,7 +174,7 @@ impl Object {
     }
 
     /// Panics on a wrong byte, also before an error.
-    pub(super) async fn read(self, gateway: &Gateway<SimEnv>) -> Result<(), s3::Error> {
+    pub(crate) async fn read(self, gateway: &Gateway<SimEnv>) -> Result<(), s3::Error> {
         let request = GetRequest {
             customer_key: self.customer_key(),
             ..GetRequest::new(&self.number.to_string(), None)?

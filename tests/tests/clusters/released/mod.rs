@@ -6,6 +6,7 @@
 mod equal_rows;
 mod gateways;
 mod leftovers;
+mod limits;
 mod mixed;
 mod objects;
 mod open;

@@ -75,6 +75,7 @@ async fn upgrade(release: &str, route: Route) {
     cluster.found().await;
     let operator = cluster.operator().await;
     cluster.wait_for(&operator, HEALING, "all disks serve", starting).await;
+    super::limits::check_refusal(&cluster, &version).await;
     let s3 = match version.s3_versions() {
         Some(list) => Some((Gateways::start(&cluster, &released).await, list)),
         None => None,

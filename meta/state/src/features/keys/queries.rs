@@ -33,6 +33,19 @@ pub fn get(state: &SiteLayer, get: &wire::GetTenantKeys) -> Result<wire::GetTena
     })
 }
 
+/// The ids of the keys that the services of a tenant may have.
+///
+/// # Errors
+///
+/// `UpgradeNeeded`, `NoSuchTenant`.
+pub fn ids_for_services(state: &SiteLayer, tenant: &str) -> Result<wire::FetchKeysReply> {
+    check_level(state)?;
+    state.tenant(tenant)?;
+    let row = state.keys_of(tenant);
+    let ids = |keys: &[wire::TenantKey]| keys.iter().filter(|key| !key.is_former).map(|key| key.id).collect();
+    Ok(wire::FetchKeysReply { keys: ids(&row.keys), erased: ids(&row.erased), ..Default::default() })
+}
+
 /// A page of the keys of all tenants, without the reports of gateways.
 ///
 /// # Errors
@@ -70,7 +83,11 @@ pub fn list_secrets(state: &SiteLayer, after: &str, mut page_bytes: usize) -> Re
 pub fn news(state: &SiteLayer) -> Result<wire::ReportSealingKeysReply> {
     check_level(state)?;
     let crc = state.tenant_keys().fold(0, |crc, row| crc32c::crc32c_append(crc, &row.encode_to_vec()));
-    Ok(wire::ReportSealingKeysReply { sealing: Some(state.sealing().clone()), keys_version: crc.into() })
+    Ok(wire::ReportSealingKeysReply {
+        sealing: Some(state.sealing().clone()),
+        keys_version: crc.into(),
+        has_requests: false,
+    })
 }
 
 /// The unfinished work of operators. `None` while the cluster has no current sealing key, or serves no tenants.

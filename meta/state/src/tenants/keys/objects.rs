@@ -42,7 +42,7 @@ impl TenantLayer {
         Err(refuse(
             ErrorCode::WrongBucketState,
             format!(
-                "the operators require encryption for tenant {tenant}: begin a new put or upload, through an S3 gateway"
+                "the operators require encryption for tenant {tenant}: begin a new put or upload, through an S3 gateway or the crate cadole"
             ),
         ))
     }
