@@ -14,7 +14,7 @@ type Provide = fn(&Path) -> anyhow::Result<()>;
 /// Each need, with the tests that have it. A test is named by the beginning of `SUITE::MODULE::NAME`.
 const NEEDS: [(&str, Provide); 15] = [
     ("disks campaigns::chaos", |_| packages::ensure_for_root()),
-    ("clusters::{encryption,portal,released,vault}", |_| packages::ensure_for_root()),
+    ("clusters::{encryption,portal,released,service_safety,vault}", |_| packages::ensure_for_root()),
     ("clusters::{encryption,released,vault} campaigns::chaos", |_| install([&packages::ZSTD])),
     ("clusters::{dev,encryption,portal,rehearsal,released,s3,tenants,vault}", |_| {
         install([&packages::S3_CLIENTS])
