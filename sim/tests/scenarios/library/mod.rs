@@ -1,5 +1,7 @@
 //! Services on the client library. They know only what its errors say.
 
+#![allow(clippy::panic, reason = "a panic is how a test fails")]
+
 mod encryption;
 mod interruptions;
 
@@ -189,12 +191,12 @@ fn transfers_share_one_memory_limit() {
             if encrypts {
                 encrypt(&bucket).await;
             }
-            let transfer = async |number: u64| {
-                let (name, bytes) =
-                    (key(&number.to_string()), content(number, [100, SIZE, 1_200_000][number as usize % 3]));
+            let transfer = async |(number, size): (u64, usize)| {
+                let (name, bytes) = (key(&number.to_string()), content(number, size));
                 put(&bucket, &name, bytes.clone()).await.unwrap();
                 assert!(read(&bucket, &name, None).await.unwrap() == bytes);
             };
+            let sizes = (0..30).zip([100, SIZE, 1_200_000].into_iter().cycle());
             let mut most = 0;
             let watch = async {
                 loop {
@@ -202,7 +204,7 @@ fn transfers_share_one_memory_limit() {
                     world.sleep(SECOND / 1000).await;
                 }
             };
-            tokio::select! { biased; _ = join_all((0..30).map(transfer)) => {}, () = watch => {} }
+            tokio::select! { biased; _ = join_all(sizes.map(transfer)) => {}, () = watch => {} }
             assert!((1..=LIMIT).contains(&most) && service.memory_in_use() == 0, "{most}");
         }
 
