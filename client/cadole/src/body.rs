@@ -17,7 +17,10 @@ const BUFFER_BYTES: usize = 1 << 20;
 ///
 /// Bytes, text and an open [`File`] need no conversion: `bucket.put(key, file)`. A file is read from its
 /// current position to its end, and the put fails if it is cut short meanwhile. Other sources need [`reader`](Self::reader) or [`stream`](Self::stream).
-pub struct Body {
+pub struct Body(Checked);
+
+/// The bytes, and what is known of them.
+struct Checked {
     kind: Kind,
     size: Option<u64>,
     /// The stated checksum, and that of the bytes so far.
@@ -36,7 +39,7 @@ enum Kind {
 
 impl Body {
     fn new(kind: Kind) -> Self {
-        Self { kind, size: None, crc32c: None, bytes_given: 0, file_bytes: 0 }
+        Self(Checked { kind, size: None, crc32c: None, bytes_given: 0, file_bytes: 0 })
     }
 
     /// A body with all bytes that `reader` gives until its end.
@@ -58,17 +61,29 @@ impl Body {
     /// stays unchanged.
     #[must_use]
     pub fn with_size(self, bytes: u64) -> Self {
-        Self { size: Some(bytes), ..self }
+        Self(Checked { size: Some(bytes), ..self.0 })
     }
 
     /// States the CRC-32C of the body. With another one, the put fails, and the key stays unchanged.
     #[must_use]
     pub fn with_crc32c(self, crc32c: u32) -> Self {
-        Self { crc32c: Some((crc32c, Crc32c::new())), ..self }
+        Self(Checked { crc32c: Some((crc32c, Crc32c::new())), ..self.0 })
     }
 
     /// The size of the body in bytes, if it is known. The size helps to choose places.
     pub(crate) async fn size(&mut self) -> Option<u64> {
+        self.0.size().await
+    }
+}
+
+impl Source for Body {
+    async fn read(&mut self, max: usize) -> Result<Option<Bytes>, SourceError> {
+        self.0.read(max).await
+    }
+}
+
+impl Checked {
+    async fn size(&mut self) -> Option<u64> {
         if self.size.is_some() {
             return self.size;
         }
@@ -84,9 +99,7 @@ impl Body {
             Kind::Reader(_) | Kind::Stream(_) => None,
         }
     }
-}
 
-impl Source for Body {
     async fn read(&mut self, max: usize) -> Result<Option<Bytes>, SourceError> {
         let Some(piece) = self.next_piece(max).await? else {
             self.check_end().await?;
@@ -101,9 +114,7 @@ impl Source for Body {
         }
         Ok(Some(piece))
     }
-}
 
-impl Body {
     async fn check_end(&mut self) -> Result<(), SourceError> {
         if let Some(size) = self.size.filter(|size| self.bytes_given < *size) {
             return Err(SourceError::new(format!(
@@ -172,7 +183,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 
 impl fmt::Debug for Body {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match &self.kind {
+        f.write_str(match &self.0.kind {
             Kind::Bytes(_) => "Body::Bytes",
             Kind::File(_) => "Body::File",
             Kind::Reader(_) => "Body::Reader",

@@ -31,14 +31,25 @@ const DELETES_IN_FLIGHT: usize = 32;
 /// A key is text of 1 to 1 024 bytes without NUL. Objects are immutable: a put creates a new object. A client
 /// that is reading the old object at that moment gets an error that says so.
 #[derive(Clone, Debug)]
-pub struct Bucket {
-    pub(crate) objects: objects::Bucket<Host>,
-    pub(crate) calls: Arc<Calls>,
+pub struct Bucket(Handles);
+
+#[derive(Clone, Debug)]
+struct Handles {
+    objects: objects::Bucket<Host>,
+    calls: Arc<Calls>,
 }
 
 impl Bucket {
     pub(crate) fn new(objects: objects::Bucket<Host>, calls: Arc<Calls>) -> Self {
-        Self { objects, calls }
+        Self(Handles { objects, calls })
+    }
+
+    pub(crate) fn objects(&self) -> &objects::Bucket<Host> {
+        &self.0.objects
+    }
+
+    pub(crate) fn calls(&self) -> &Calls {
+        &self.0.calls
     }
 
     /// Runs a call that concerns this key or prefix.
@@ -51,7 +62,7 @@ impl Bucket {
         key: &'a [u8],
         work: impl Future<Output = Result<T, E>> + Send + 'a,
     ) -> BoxFuture<'a, Result<T, Error>> {
-        Box::pin(self.calls.run(call, Subject { bucket: self.name(), key }, work.map_err(Into::into)))
+        Box::pin(self.calls().run(call, Subject { bucket: self.name(), key }, work.map_err(Into::into)))
     }
 
     /// The name of the bucket.
@@ -133,7 +144,7 @@ impl Bucket {
     /// When there is no such object, or no server answers.
     pub async fn head(&self, key: impl AsRef<[u8]>) -> Result<ObjectInfo, Error> {
         let key = parse_key(key)?;
-        Ok(self.run("head", key.as_bytes(), self.objects.describe(&key, None)).await?.info)
+        Ok(self.run("head", key.as_bytes(), self.objects().describe(&key, None)).await?.info)
     }
 
     /// Like [`head`](Self::head), for this version.
@@ -143,7 +154,7 @@ impl Bucket {
     /// When there is no such version, or no server answers.
     pub async fn head_version(&self, key: impl AsRef<[u8]>, version: Version) -> Result<ObjectInfo, Error> {
         let key = parse_key(key)?;
-        Ok(self.run("head", key.as_bytes(), self.objects.describe(&key, Some(version))).await?.info)
+        Ok(self.run("head", key.as_bytes(), self.objects().describe(&key, Some(version))).await?.info)
     }
 
     /// Returns the tags of a version, or of the latest one for `None`. Dropping the future changes nothing.
@@ -157,7 +168,7 @@ impl Bucket {
         version: Option<Version>,
     ) -> Result<BTreeMap<String, String>, Error> {
         let key = parse_key(key)?;
-        Ok(self.run("tags", key.as_bytes(), self.objects.describe(&key, version)).await?.facts.tags)
+        Ok(self.run("tags", key.as_bytes(), self.objects().describe(&key, version)).await?.facts.tags)
     }
 
     /// Replaces the tags of a version that was put with versioning enabled, or of the latest one for `None`. If the future is dropped,
@@ -176,7 +187,7 @@ impl Bucket {
         let tags = to_tags(tags);
         let set = async {
             if let Some(version) = version
-                && !self.objects.describe(&key, Some(version)).await?.is_named
+                && !self.objects().describe(&key, Some(version)).await?.is_named
             {
                 let text = format!(
                     "version {version} of {key:?} was put without versioning, so a change cannot name it: pass `None` for the latest version"
@@ -277,7 +288,7 @@ impl Bucket {
 
     /// The underlying client library, for calls that this library does not have. It shows stored bytes and sizes, and encrypts nothing.
     pub fn client(&self) -> &client::Bucket<Host> {
-        self.objects.client()
+        self.objects().client()
     }
 }
 

@@ -56,7 +56,7 @@ impl IntoFuture for CopyObject {
         Box::pin(async move {
             let from_key = from_key?;
             let key = key?;
-            let copy = to.objects.copy(&key, (&from.objects, &from_key, version), precondition);
+            let copy = to.objects().copy(&key, (from.objects(), &from_key, version), precondition);
             to.run("copy", key.as_bytes(), copy).await
         })
     }

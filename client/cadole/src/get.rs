@@ -104,7 +104,7 @@ impl IntoFuture for Get {
             let Self { bucket, key, options, selection, begins_slowly } = self;
             let key = key?;
             let mut download =
-                bucket.run("get", key.as_bytes(), bucket.objects.get(&key, selection, options)).await?;
+                bucket.run("get", key.as_bytes(), bucket.objects().get(&key, selection, options)).await?;
             if begins_slowly {
                 download.begin_slowly();
             }
@@ -197,7 +197,7 @@ impl Reading {
         }
         let next = self.bucket.run("read", self.key.as_bytes(), self.download.next()).await;
         match &next {
-            Ok(Some(piece)) => self.bucket.calls.note_read(piece.len()),
+            Ok(Some(piece)) => self.bucket.calls().note_read(piece.len()),
             Err(Error::Get(GetError::Changed { version })) => self.gone = Some(*version),
             _ => {}
         }

@@ -108,10 +108,10 @@ impl IntoFuture for Put {
             let key = key?;
             let put = async {
                 options.size_hint = body.size().await;
-                bucket.objects.put(&key, body, options, facts).await
+                bucket.objects().put(&key, body, options, facts).await
             };
             let (receipt, _) = bucket.run("put", key.as_bytes(), put).await?;
-            bucket.calls.note_put(receipt.size);
+            bucket.calls().note_put(receipt.size);
             Ok(receipt)
         })
     }

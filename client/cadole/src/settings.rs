@@ -191,7 +191,7 @@ impl Bucket {
         let set = self
             .set("set_encryption", wire::SetBucket { encrypts: Some(encrypts), ..Default::default() })
             .await;
-        self.objects.forget_setting();
+        self.objects().forget_setting();
         set
     }
 

@@ -84,7 +84,7 @@ impl Bucket {
     pub async fn resume_upload(&self, key: impl AsRef<[u8]>, id: UploadId) -> Result<Resumed<Upload>, Error> {
         let key = parse_key(key)?;
         let resumed =
-            self.run("resume_upload", key.as_bytes(), self.objects.resume_upload(&key, id.0)).await?;
+            self.run("resume_upload", key.as_bytes(), self.objects().resume_upload(&key, id.0)).await?;
         Ok(match resumed {
             Resumed::Open(open) => Resumed::Open(Upload { bucket: self.clone(), key, open }),
             Resumed::Completed(version) => Resumed::Completed(version),
@@ -162,7 +162,7 @@ impl IntoFuture for Put<Later> {
             let key = key?;
             let create = wire::CreateUpload { content_type, user_metadata, s3: facts, ..Default::default() };
             let open = bucket
-                .run("create_upload", key.as_bytes(), bucket.objects.create_upload(&key, create))
+                .run("create_upload", key.as_bytes(), bucket.objects().create_upload(&key, create))
                 .await?;
             Ok(Upload { bucket, key, open })
         })
@@ -182,7 +182,7 @@ impl IntoFuture for Put<Rest> {
                 upload.put(body, options).await
             };
             let receipt = bucket.run("put", key?.as_bytes(), put).await?;
-            bucket.calls.note_put(receipt.size - offset);
+            bucket.calls().note_put(receipt.size - offset);
             Ok(receipt)
         })
     }

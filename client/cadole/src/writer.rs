@@ -119,10 +119,11 @@ impl IntoFuture for Put<Written> {
         };
         // The put has a task of its own, since it has to go on while the program does not write.
         let put = async move {
-            let put =
-                bucket.run("writer", key.as_bytes(), bucket.objects.put(&key, source, options, facts)).await;
+            let put = bucket
+                .run("writer", key.as_bytes(), bucket.objects().put(&key, source, options, facts))
+                .await;
             if let Ok((receipt, _)) = &put {
-                bucket.calls.note_put(receipt.size);
+                bucket.calls().note_put(receipt.size);
             }
             drop(sender.send(put.map(|(receipt, _)| receipt)));
         };

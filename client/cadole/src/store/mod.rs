@@ -56,7 +56,7 @@ impl BucketStore {
     async fn describe(&self, location: &Path, version: Option<Version>) -> Result<S3Object> {
         let key = key(location)?;
         self.0
-            .run("head", key.as_bytes(), self.0.objects.describe(&key, version))
+            .run("head", key.as_bytes(), self.0.objects().describe(&key, version))
             .await
             .map_err(|error| at(location, error))
     }
@@ -72,7 +72,7 @@ impl BucketStore {
         let key = key(location)?;
         let located = self
             .0
-            .run("get", key.as_bytes(), self.0.objects.find(&key, version))
+            .run("get", key.as_bytes(), self.0.objects().find(&key, version))
             .await
             .map_err(|error| at(location, error))?;
         let found = located.object().clone();
@@ -126,9 +126,9 @@ impl ObjectStore for BucketStore {
         };
         let pieces: VecDeque<Bytes> = payload.into_iter().collect();
         let key = key(location)?;
-        let put = self.0.run("put", key.as_bytes(), self.0.objects.put(&key, pieces, put, facts));
+        let put = self.0.run("put", key.as_bytes(), self.0.objects().put(&key, pieces, put, facts));
         let (receipt, versioning) = put.await.map_err(|error| refused(location, is_create, error))?;
-        self.0.calls.note_put(receipt.size);
+        self.0.calls().note_put(receipt.size);
         Ok(put_result(receipt.version, versioning))
     }
 

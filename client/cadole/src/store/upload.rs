@@ -44,7 +44,7 @@ impl Upload {
         let create = wire::CreateUpload { content_type, user_metadata, s3: facts, ..Default::default() };
         let key = key(location)?;
         let id = bucket
-            .run("create_upload", key.as_bytes(), bucket.objects.create_multipart(&key, create))
+            .run("create_upload", key.as_bytes(), bucket.objects().create_multipart(&key, create))
             .await
             .map_err(|error| at(location, error))?;
         let open = Open { bucket: bucket.clone(), location: location.clone(), key, id };
@@ -57,12 +57,12 @@ impl Open {
     async fn put_part(&self, number: u32, payload: PutPayload) -> Result<()> {
         let size = payload.content_length() as u64;
         let pieces: VecDeque<Bytes> = payload.into_iter().collect();
-        let put = self.bucket.objects.put_part(&self.key, (self.id, number), pieces, Some(size));
+        let put = self.bucket.objects().put_part(&self.key, (self.id, number), pieces, Some(size));
         self.bucket
             .run("put_part", self.key.as_bytes(), put)
             .await
             .map_err(|error| at(&self.location, error))?;
-        self.bucket.calls.note_put(size);
+        self.bucket.calls().note_put(size);
         Ok(())
     }
 
@@ -72,7 +72,7 @@ impl Open {
             // An empty object needs a part, too.
             self.put_part(1, PutPayload::new()).await?;
         }
-        let complete = self.bucket.objects.complete_multipart(&self.key, self.id, parts.max(1));
+        let complete = self.bucket.objects().complete_multipart(&self.key, self.id, parts.max(1));
         let made = self.bucket.run("complete_upload", self.key.as_bytes(), complete).await;
         let made = made.map_err(|error| at(&self.location, error))?;
         Ok(put_result(made.version, made.versioning))
