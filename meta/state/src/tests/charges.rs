@@ -24,7 +24,7 @@ const UNOWNED_BYTES_MAX: u64 = 200;
 type Steps = fn(&mut Run);
 
 /// The name of each command that a tenant can send, and the steps that send it once.
-const COMMANDS: [(&str, Steps); 19] = [
+const COMMANDS: [(&str, Steps); 20] = [
     ("commit-object", Run::put_inline),
     ("commit-object", |run| drop(run.put_extents())),
     ("commit-object", |run| drop(run.upload())),
@@ -37,6 +37,7 @@ const COMMANDS: [(&str, Steps); 19] = [
     ("create-upload", |run| drop(run.begin_upload())),
     ("complete-upload", Run::complete_twice),
     ("abort-upload", Run::abort),
+    ("withdraw", Run::withdraw),
     ("create-bucket", |run| drop(run.create_bucket())),
     ("set-bucket", Run::tag_bucket),
     ("delete-bucket", Run::delete_bucket),
@@ -234,6 +235,12 @@ impl Run {
         ] {
             assert_eq!(self.cluster.send("NIGHTLY", action), None);
         }
+    }
+
+    fn withdraw(&mut self) {
+        let id = self.cluster.command_id();
+        let withdraw = Action::Withdraw(message!(Withdraw, tenant: "t", command: id));
+        assert_eq!(self.cluster.send("NIGHTLY", withdraw), None);
     }
 
     fn hold(&mut self) {
