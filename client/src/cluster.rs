@@ -80,8 +80,8 @@ impl<E: Env> Cluster<E> {
         self.session.part_ms.store(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    /// Waits until the slow puts that have failed or were dropped have removed their parts, and unanswered changes are withdrawn. That takes about ten seconds at most. A
-    /// program calls this before it ends. Otherwise the parts stay for six hours.
+    /// Waits until the slow puts that have failed or were dropped have removed their parts, and unanswered changes are withdrawn.
+    /// That takes about ten seconds at most. A program calls this before it ends. Otherwise the parts stay for six hours.
     pub async fn settle(&self) {
         self.session.aborts.closed().await;
     }

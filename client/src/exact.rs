@@ -12,13 +12,13 @@ use proto::limits::NULL_VERSION;
 use proto::{ErrorCode, Failure, InvalidInput, ObjectKey, Request, Version, wire};
 
 use crate::bucket::Bucket;
+use crate::copy_plan::{CopyPlan, CopySource, Pieces};
 use crate::doubts::{Effect, commit_of};
-use crate::error::{DeleteError, Error, GetError, PutError, SourceError};
+use crate::error::{DeleteError, Error, GetError, PutError};
 use crate::get::ObjectStream;
 use crate::object::{Precondition, S3Object};
-use crate::options::{GetOptions, PutOptions};
+use crate::options::GetOptions;
 use crate::session::Session;
-use crate::source::Source;
 
 /// How often a call begins while other programs change its key.
 const ATTEMPTS_MAX: u32 = 4;
@@ -272,23 +272,17 @@ impl<E: Env> Bucket<E> {
         stream: ObjectStream<E>,
         precondition: Precondition,
     ) -> Result<Version, CopyError> {
-        let S3Object { info, facts, .. } = stream.s3_object().clone();
-        let wire::S3Facts { headers, tags, storage_class, encryption: None, .. } = facts else {
+        if stream.s3_object().facts.encryption.is_some() {
             return Err(CopyError::Encrypted);
-        };
-        let facts = wire::S3Facts { headers, tags, storage_class, ..Default::default() };
-        let options = PutOptions {
-            content_type: info.content_type,
-            user_metadata: info.user_metadata,
-            precondition,
-            size_hint: Some(info.size),
-            // The get has its own limit for each stripe, and its error says more.
-            timeout: Some(self.session().limit(None).saturating_mul(2)),
-        };
+        }
+        let plan = CopyPlan::new(stream.s3_object(), precondition, self.session().limit(None));
         let mut failure = None;
-        let facts = Some(facts).filter(|facts| *facts != wire::S3Facts::default());
-        let put = self.put_described(key, Read { stream, failure: &mut failure }, options, facts).await;
-        failure.map_or_else(|| Ok(put?.0.version), |error| Err(error.into()))
+        let source = CopySource { pieces: stream, failure: &mut failure };
+        let put = self.put_described(key, source, plan.options, plan.facts).await;
+        match failure {
+            Some(error) => Err(error.into()),
+            None => Ok(put?.0.version),
+        }
     }
 }
 
@@ -303,14 +297,8 @@ fn absent_as_none<T>(found: Result<T, GetError>) -> Result<Option<T>, DeleteErro
     }
 }
 
-/// The bytes of an object, as the source of a put.
-struct Read<'a, E: Env> {
-    stream: ObjectStream<E>,
-    failure: &'a mut Option<GetError>,
-}
-
-impl<E: Env> Source for Read<'_, E> {
-    async fn read(&mut self, _: usize) -> Result<Option<Bytes>, SourceError> {
-        self.stream.next().await.map_err(|error| SourceError::new(self.failure.insert(error).clone()))
+impl<E: Env> Pieces for ObjectStream<E> {
+    async fn next_piece(&mut self) -> Result<Option<Bytes>, GetError> {
+        self.next().await
     }
 }

@@ -68,6 +68,7 @@
 mod admin;
 mod bucket;
 mod cluster;
+mod copy_plan;
 #[doc(hidden)]
 pub mod copying;
 mod doubts;
@@ -105,6 +106,8 @@ mod upload;
 pub use admin::Admin;
 pub use bucket::Bucket;
 pub use cluster::Cluster;
+#[doc(hidden)]
+pub use copy_plan::{CopyPlan, CopySource, Pieces};
 pub use env::rpc::CallError;
 pub use error::{DeleteError, Error, GetError, PutError, Reasons, SourceError};
 pub use exact::{CopyError, Selection};

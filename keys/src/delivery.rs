@@ -203,7 +203,8 @@ mod tests {
             "5dab087e624a8a4b79e17f8b83800ee66f3bb1292618b6fd1c2f8b27ff88e0eb",
         ]
         .map(|digits| SecretKey::parse(&from_hex(digits).unwrap()).unwrap());
-        let (of_request, of_answer) = (public_key(&service), public_key(&gateway));
+        let of_request = public_key(&service);
+        let of_answer = public_key(&gateway);
         assert_eq!(hex(&of_request), "8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a");
         let secret = from_hex("4a5d9d5ba4ce2de1728e3bf480350f25e07e21c947d19e3376f09b3c1e161742").unwrap();
         let expected = SecretKey::parse(&secret).unwrap().derive(&[b"delivery", &of_request, &of_answer]);

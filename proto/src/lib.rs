@@ -31,6 +31,8 @@ pub mod limits;
 mod load;
 pub mod local;
 mod lock;
+#[doc(hidden)]
+pub mod marks;
 pub mod name;
 mod pages;
 pub mod portal;

@@ -2,6 +2,8 @@
 //!
 //! A pid file holds the process id and the start time of the process. A signal is therefore never sent to another
 //! process that later got the same id.
+//!
+//! The daemons are seldom children of this process, so it cannot `wait` for them. It polls `/proc` instead.
 
 use std::env;
 use std::fs::{self, File};

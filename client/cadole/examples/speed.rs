@@ -22,7 +22,8 @@ async fn main() -> anyhow::Result<()> {
     let body: Bytes =
         (0..OBJECT_BYTES / 4).flat_map(|number| number.wrapping_mul(0x9e37_79b9).to_le_bytes()).collect();
 
-    let (mut puts, mut gets) = ([Duration::ZERO; 2], [Duration::ZERO; 2]);
+    let mut puts = [Duration::ZERO; 2];
+    let mut gets = [Duration::ZERO; 2];
     for round in 0..=ROUNDS {
         for turn in if round % 2 == 0 { [0, 1] } else { [1, 0] } {
             let bucket = &buckets[turn];

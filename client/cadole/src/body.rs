@@ -16,7 +16,8 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// The bytes of an object that is put.
 ///
 /// Bytes, text and an open [`File`] need no conversion: `bucket.put(key, file)`. A file is read from its
-/// current position to its end, and the put fails if it is cut short meanwhile. Other sources need [`reader`](Self::reader) or [`stream`](Self::stream).
+/// current position to its end, and the put fails if it is cut short meanwhile. Other sources need
+/// [`reader`](Self::reader) or [`stream`](Self::stream).
 pub struct Body(Checked);
 
 /// The bytes, and what is known of them.
@@ -134,7 +135,8 @@ impl Checked {
         if let Kind::File(Reader { from, .. }) = &mut self.kind
             && self.file_bytes > 0
         {
-            let (before, now) = (self.file_bytes, from.metadata().await.map_err(SourceError::new)?.len());
+            let before = self.file_bytes;
+            let now = from.metadata().await.map_err(SourceError::new)?.len();
             if now < before {
                 return Err(SourceError::new(format!(
                     "the file was cut from {before} to {now} bytes during its put"

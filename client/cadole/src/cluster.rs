@@ -206,8 +206,10 @@ impl Cluster {
     }
 
     /// Closes the connections to all servers. Otherwise the servers notice only after some seconds that this
-    /// program is gone. Later calls of its clones and buckets fail with [`Error::Closed`], and so do those in progress. It takes at most one
-    /// second, or ten more while failed puts remove their parts and unanswered changes are withdrawn. If the future is dropped, some servers may notice later.
+    /// program is gone. Later calls of its clones and buckets fail with [`Error::Closed`], and so do those in progress.
+    ///
+    /// It takes at most one second, or ten more while failed puts remove their parts and unanswered changes are withdrawn.
+    /// If the future is dropped, some servers may notice later.
     pub async fn close(self) {
         self.calls.close();
         os::own_runtime::inside(async {

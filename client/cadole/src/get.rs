@@ -117,8 +117,8 @@ impl IntoFuture for Get {
 /// and [`bytes`](Self::bytes) returns all bytes at once.
 ///
 /// Every byte is verified before it is returned, and belongs to the version that [`info`](Self::info) describes.
-/// After an error, the next read goes on at the same byte, or fails again: the end comes only after the last byte. A read that is dropped loses no bytes: the next one continues
-/// in the same place. Dropping the object stops its reads.
+/// After an error, the next read goes on at the same byte, or fails again: the end comes only after the last byte.
+/// A read that is dropped loses no bytes: the next one continues in the same place. Dropping the object stops its reads.
 pub struct Object {
     info: ObjectInfo,
     range: Range<u64>,
@@ -137,7 +137,8 @@ impl fmt::Debug for Object {
 
 impl Object {
     pub(crate) fn new(bucket: Bucket, download: Download<Host>) -> Self {
-        let (info, range) = (download.object().info.clone(), download.range());
+        let info = download.object().info.clone();
+        let range = download.range();
         let reading = Reading { bucket, key: info.key.clone(), download, gone: None };
         let stream = unfold(Box::new(reading), |mut reading| async move {
             Some((reading.next().await.transpose()?, reading))

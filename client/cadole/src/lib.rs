@@ -138,7 +138,7 @@ mod tests {
     }
 
     /// A future that holds a reference to a handle is `Send` only if the handle is `Sync`.
-    #[allow(dead_code)]
+    #[test]
     fn handles_are_sync() {
         fn is_sync<T: Sync>() {}
         is_sync::<(Object, Reader, Writer, Objects, Entries, Versions, Upload)>();

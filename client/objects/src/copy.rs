@@ -1,9 +1,8 @@
 //! Copies an object. No copy of an encrypted object is plain, and no plain copy gets into a bucket that encrypts.
 
 use bytes::Bytes;
-use client::{GetError, Precondition, PutError, PutOptions, S3Object, Source, SourceError};
+use client::{CopyPlan, CopySource, GetError, Pieces, Precondition, PutError, S3Object};
 use env::Env;
-use proto::wire::S3Facts;
 use proto::{ObjectKey, Version};
 
 use crate::download::Download;
@@ -43,23 +42,13 @@ impl<E: Env> Bucket<E> {
         mut download: Download<E>,
         precondition: Precondition,
     ) -> Result<Version, Error> {
-        let S3Object { info, facts, .. } = download.object().clone();
-        let S3Facts { headers, tags, storage_class, encryption, .. } = facts;
-        let facts = S3Facts { headers, tags, storage_class, ..Default::default() };
-        let options = PutOptions {
-            content_type: info.content_type,
-            user_metadata: info.user_metadata,
-            precondition,
-            size_hint: Some(info.size),
-            // The get has its own limit for each stripe, and its error says more.
-            timeout: Some(self.timeout(None).saturating_mul(2)),
-        };
-        let facts = Some(facts).filter(|facts| *facts != S3Facts::default());
-        let order = Order { key, options, facts, must_encrypt: encryption.is_some(), copies: 2 };
+        let CopyPlan { options, facts } = CopyPlan::new(download.object(), precondition, self.timeout(None));
+        let must_encrypt = download.object().facts.encryption.is_some();
+        let order = Order { key, options, facts, must_encrypt, copies: 2 };
 
         download.share_memory_with_put();
         let mut failure = None;
-        let put = self.put_as(order, Downloaded { download, failure: &mut failure }).await;
+        let put = self.put_as(order, CopySource { pieces: download, failure: &mut failure }).await;
         match failure {
             Some(error) => Err(error.into()),
             None => Ok(put?.0.version),
@@ -67,15 +56,8 @@ impl<E: Env> Bucket<E> {
     }
 }
 
-/// The bytes of an object, as the source of a put.
-struct Downloaded<'a, E: Env> {
-    download: Download<E>,
-    /// The remedy for a failed get differs from that for a failed source.
-    failure: &'a mut Option<GetError>,
-}
-
-impl<E: Env> Source for Downloaded<'_, E> {
-    async fn read(&mut self, _: usize) -> Result<Option<Bytes>, SourceError> {
-        self.download.next().await.map_err(|error| SourceError::new(self.failure.insert(error).clone()))
+impl<E: Env> Pieces for Download<E> {
+    async fn next_piece(&mut self) -> Result<Option<Bytes>, GetError> {
+        self.next().await
     }
 }

@@ -2,13 +2,7 @@
 
 use client::{CallError, CopyError, DeleteError, GetError, PutError};
 use env::NetError;
-use proto::{ErrorCode, Failure, InvalidInput, ObjectKey, Remedy};
-
-/// Some causes share their code with others that need another remedy. A new code would break the `match` of released programs, so
-/// these causes are known by words that all releases have in their messages.
-const FREEZE_MARK: &str = " is frozen since ";
-const REVOCATION_MARK: &str = " is revoked";
-const GRACE_MARK: &str = "no room for more deleted data";
+use proto::{ErrorCode, Failure, InvalidInput, ObjectKey, Remedy, marks};
 
 /// A call of a service has failed.
 #[derive(Debug, thiserror::Error)]
@@ -95,8 +89,9 @@ pub trait Advice {
 
     /// Whether a freeze of the tenant forbids the change.
     fn is_freeze(&self) -> bool {
-        self.failure()
-            .is_some_and(|failure| failure.code == ErrorCode::Locked && failure.message.contains(FREEZE_MARK))
+        self.failure().is_some_and(|failure| {
+            failure.code == ErrorCode::Locked && failure.message.contains(marks::FROZEN)
+        })
     }
 
     /// Whether the cluster no longer accepts the certificate.
@@ -104,7 +99,7 @@ pub trait Advice {
         match self.cause() {
             Some(Cause::Untrusted) => true,
             Some(Cause::Failure(failure)) => {
-                failure.code == ErrorCode::Forbidden && failure.message.contains(REVOCATION_MARK)
+                failure.code == ErrorCode::Forbidden && failure.message.contains(marks::REVOKED)
             }
             None => false,
         }
@@ -117,7 +112,8 @@ pub trait Advice {
         }
         match self.failure() {
             Some(failure)
-                if failure.code == ErrorCode::QuotaExceeded && failure.message.contains(GRACE_MARK) =>
+                if failure.code == ErrorCode::QuotaExceeded
+                    && failure.message.contains(marks::GRACE_FULL) =>
             {
                 return Remedy::AskOperator;
             }

@@ -147,7 +147,8 @@ impl<E: Env> Bucket<E> {
         deadline: Monotonic,
         timeout: Duration,
     ) -> Result<Arc<TenantKeychain>, Error> {
-        let (cluster, tenant) = (&self.shared.cluster, self.client.tenant());
+        let cluster = &self.shared.cluster;
+        let tenant = self.client.tenant();
         let clock = self.client.env().clock();
         let began = clock.now();
         let mut order: Option<KeyOrder> = None;

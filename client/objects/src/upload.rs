@@ -92,7 +92,8 @@ impl<E: Env> Bucket<E> {
             listed => listed?,
         };
         let upload = self.open_sealed(key, id, created).await?.ok_or_else(foreign)?;
-        let (mut tags, mut plain) = (Vec::new(), Span::default());
+        let mut tags = Vec::new();
+        let mut plain = Span::default();
         for part in parts {
             let part = upload.check(part)?;
             let fits = part.number as usize == tags.len() + 1 && part.tag == part.plain.tag(plain.bytes);

@@ -208,7 +208,8 @@ mod tests {
     /// No open doubt is forgotten to make room.
     #[test]
     fn the_book_is_bounded() {
-        let (mut book, now) = (Book::default(), Monotonic::default());
+        let mut book = Book::default();
+        let now = Monotonic::default();
         (0..DOUBTS_MAX).for_each(|number| book.add(doubt(&number.to_string())));
         assert_eq!(book.make_room(now).unwrap_err().code, ErrorCode::Overloaded);
         book.settle(&"7".into(), carried_out());

@@ -353,7 +353,8 @@ impl<E: Env> Session<E> {
         if std::mem::replace(&mut doubts.0.lock().has_task, true) {
             return;
         }
-        let (session, doubts) = (self.clone(), doubts.clone());
+        let session = self.clone();
+        let doubts = doubts.clone();
         // A program that ends waits until this receiver is dropped.
         let mut under_way = Some(self.aborts.subscribe());
         self.env.spawn().spawn("withdraw", async move {

@@ -171,7 +171,8 @@ pub fn commit_error(error: Error) -> PutError {
     }
 }
 
-fn receipt(reply: &wire::CommitObjectReply, body: &Body) -> Receipt {
+/// The receipt for `body`, whose commit has had this reply.
+pub(super) fn receipt(reply: &wire::CommitObjectReply, body: &Body) -> Receipt {
     Receipt {
         version: Version(reply.version),
         size: body.size,

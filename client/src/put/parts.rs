@@ -13,13 +13,13 @@ use std::time::Duration;
 use env::{Clock, Env, Monotonic};
 use proto::limits::{GRANT_MS, PARTS_MAX, UPLOAD_MS};
 use proto::prost::Message;
-use proto::{CommandId, ErrorCode, ExtentId, Level, ObjectKey, Timestamp, Version, wire};
+use proto::{CommandId, ErrorCode, ExtentId, Level, ObjectKey, wire};
 
 use super::back_references::ObjectFacts;
 use super::extent::slots_missing;
 use super::owner::Owner;
 use super::span::Span;
-use super::{Body, Put, commit_error};
+use super::{Body, Put, commit, commit_error};
 use crate::bucket::Bucket;
 use crate::doubts::Intent;
 use crate::error::{Error, PutError};
@@ -316,13 +316,11 @@ impl<'a, E: Env> Parts<'a, E> {
         };
         let whole = stored_earlier.followed_by(total);
         let mut receipt = Receipt {
-            version: Version(object.version),
             size: whole.bytes,
             crc32c: whole.crc32c,
-            modified: Timestamp::from_millis(object.modified_ms),
             tolerates: self.tolerance.unwrap_or_default().into(),
-            below_policy: body.below_policy,
             slots_missing: body.slots_missing,
+            ..commit::receipt(&object, &body)
         };
         bring_up_to_date(put, &mut receipt, object.versioning()).await;
         Ok((receipt, object.versioning()))
@@ -335,15 +333,8 @@ pub(super) async fn receipt_of_repeat<E: Env>(
     first: &wire::CommitObjectReply,
     body: &Body,
 ) -> (Receipt, wire::Versioning) {
-    let mut receipt = Receipt {
-        version: Version(first.version),
-        size: body.size,
-        crc32c: body.crc32c,
-        modified: Timestamp::from_millis(first.modified_ms),
-        tolerates: first.tolerance.unwrap_or_default().into(),
-        below_policy: false,
-        slots_missing: 0,
-    };
+    // The shards of the repeat are not those of the object, so they say nothing about it.
+    let mut receipt = Receipt { below_policy: false, slots_missing: 0, ..commit::receipt(first, body) };
     bring_up_to_date(put, &mut receipt, first.versioning()).await;
     (receipt, first.versioning())
 }

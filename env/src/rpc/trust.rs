@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::limits::REVOKED_MAX;
+use proto::marks::REVOKED;
 use proto::{ErrorCode, Failure, Identity, Serial, Timestamp, wire};
 
 use crate::net::Connection;
@@ -93,11 +94,11 @@ impl Trust {
     pub fn check(&self, peer: &Identity, serial: &Serial) -> Result<(), Failure> {
         let text = match (peer, self.revoked_until(peer, serial)) {
             (_, Some(until)) => format!(
-                "certificate {serial} is revoked, like all that were issued to {peer} until {until}: ask an operator \
+                "certificate {serial} {REVOKED}, like all that were issued to {peer} until {until}: ask an operator \
                  for a new one, issued with cadoled 0.3.0 or later"
             ),
             _ if self.is_revoked(serial) => {
-                format!("certificate {serial} of {peer} is revoked: ask an operator for a new one")
+                format!("certificate {serial} of {peer} {REVOKED}: ask an operator for a new one")
             }
             (Identity::Meta(id), _) if self.former_members.read().contains(&id.0) => {
                 format!("{peer} was removed from the cluster: stop it")

@@ -110,7 +110,8 @@ mod tests {
     #[test]
     fn both_libraries_agree() {
         let key = SecretKey([7; 32]);
-        let (of_gateway, of_service) = (with_aws_lc::Gcm::new(&key), with_ring::Gcm::new(&key));
+        let of_gateway = with_aws_lc::Gcm::new(&key);
+        let of_service = with_ring::Gcm::new(&key);
         for length in [0, 1, 100, 65_520] {
             let (plain, nonce) = (vec![3; length], [5; 12]);
             let [mut one, mut other] = [(); 2].map(|()| (vec![0; length], [0; TAG_BYTES]));

@@ -112,7 +112,8 @@ mod tests {
     /// The keys of a second gateway replace the failure of the first. A failure alone is passed on later.
     #[test]
     fn keys_are_preferred_to_a_failure() {
-        let (mut requests, now) = (KeyRequests::default(), Monotonic::default());
+        let mut requests = KeyRequests::default();
+        let now = Monotonic::default();
         let answer = |number: usize, failure: &str| wire::KeyAnswer {
             tenant: "t".into(),
             request_key: number.to_string().into(),
@@ -136,7 +137,8 @@ mod tests {
     /// A tenant with many requests delays only itself, and its requests end.
     #[test]
     fn requests_are_bounded() {
-        let (mut requests, now) = (KeyRequests::default(), Monotonic::default());
+        let mut requests = KeyRequests::default();
+        let now = Monotonic::default();
         let taken = (0..1000).filter(|number| requests.ask(request("a", *number), now).is_ok()).count();
         assert_eq!(taken, TENANT_REQUESTS_MAX);
         requests.ask(request("b", 0), now).unwrap();

@@ -21,8 +21,8 @@ impl<E: DaemonEnv> ServerState<E> {
             return Err(InvalidInput::new(sentence).into());
         }
         let reply = self.read_linearized(|state| queries::news(state)).await?;
-        let (mut leader_state, now) =
-            (self.leader_state(self.raft.leadership().term), self.env.clock().now());
+        let mut leader_state = self.leader_state(self.raft.leadership().term);
+        let now = self.env.clock().now();
         if let Identity::Gateway(name) = sender {
             leader_state.key_reports.record(name.to_string(), report, now);
         }
@@ -32,8 +32,8 @@ impl<E: DaemonEnv> ServerState<E> {
 
     pub(super) async fn fetch_keys(&self, fetch: wire::FetchKeys) -> Result<wire::FetchKeysReply, Failure> {
         let mut reply = self.read_linearized(|state| queries::ids_for_services(state, &fetch.tenant)).await?;
-        let (mut leader_state, now) =
-            (self.leader_state(self.raft.leadership().term), self.env.clock().now());
+        let mut leader_state = self.leader_state(self.raft.leadership().term);
+        let now = self.env.clock().now();
         reply.has_gateway = leader_state.key_reports.has_deliverer(now);
         if let Some(request) = fetch.request {
             // The gateway checks the signature. This check only keeps a tenant out of the room of others.
@@ -47,8 +47,8 @@ impl<E: DaemonEnv> ServerState<E> {
 
     pub(super) async fn relay_keys(&self, relay: wire::RelayKeys) -> Result<wire::RelayKeysReply, Failure> {
         self.raft.linearize().await?;
-        let (mut leader_state, now) =
-            (self.leader_state(self.raft.leadership().term), self.env.clock().now());
+        let mut leader_state = self.leader_state(self.raft.leadership().term);
+        let now = self.env.clock().now();
         if let Some(answer) = relay.answer {
             leader_state.key_requests.answer(answer, now);
             return Ok(wire::RelayKeysReply::default());
@@ -58,8 +58,8 @@ impl<E: DaemonEnv> ServerState<E> {
 
     pub(super) async fn list_tenant_keys(&self, after: &str) -> Result<wire::ListTenantKeysReply, Failure> {
         let page = self.read_linearized(|state| queries::list(state, after, self.options.page_bytes)).await?;
-        let (mut leader_state, now) =
-            (self.leader_state(self.raft.leadership().term), self.env.clock().now());
+        let mut leader_state = self.leader_state(self.raft.leadership().term);
+        let now = self.env.clock().now();
         Ok(wire::ListTenantKeysReply {
             gateways: leader_state.key_reports.list(&gateways(&leader_state, now), now),
             listened_ms: leader_state.key_reports.listened_ms(now),

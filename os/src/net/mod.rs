@@ -86,15 +86,14 @@ impl OsNet {
             .map_err(|error| cannot(error.to_string()))?;
         let ((security, _), (stopping, _)) = (watch::channel(security), watch::channel(false));
         let (uses_tcp, closed_ports) = (AtomicBool::new(true), ClosedPorts::default());
-        let (has_own_runtime, renewals, renewing) = Default::default();
         Ok(Self(Arc::new(Inner {
             client,
             security,
             stopping,
             uses_tcp,
-            has_own_runtime,
-            renewals,
-            renewing,
+            has_own_runtime: AtomicBool::new(false),
+            renewals: AtomicU64::new(0),
+            renewing: tokio::sync::Mutex::new(()),
             closed_ports,
         })))
     }

@@ -33,6 +33,7 @@ mod rehearsal;
 mod released;
 mod rights;
 mod s3;
+mod service_handles;
 mod service_safety;
 mod services;
 mod stalls;

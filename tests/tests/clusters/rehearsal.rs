@@ -97,6 +97,10 @@ async fn an_attack_is_noticed_stopped_and_undone() {
 
     let refusal = rehearsal.s3("attack", &stolen).out;
     assert!(refusal.contains("no room for more deleted data"), "{refusal}");
+    let service = cluster.client("tenant/dijon").await.tenant("dijon".parse().expect("a name"));
+    let share = service.bucket("share".parse().expect("a name"));
+    let refused = tests::put(&share, "more", tests::Content::new(1, 300_000)).await.expect_err("no room");
+    assert_eq!(cadole::Error::from(refused).remedy(), cadole::Remedy::AskOperator);
     let problems = cluster.problems();
     let alarm = problems.iter().find(|problem| problem["code"] == "MASS_DELETION").expect("the alarm");
     assert!(alarm.to_string().contains(text(&stolen["id"])), "{alarm}");

@@ -156,7 +156,8 @@ async fn grants(cluster: &TestCluster) {
     let (operator, bucket) = (cluster.operator().await, cluster.bucket().await);
     put(&bucket, "file", Content::new(1, 300_000)).await.expect("put");
     let stat = bucket.stat(&key("file")).await.expect("stat");
-    let (placement, extent) = (&stat.placements[0], ExtentId::from_wire(&stat.extents[0].id).expect("an id"));
+    let placement = &stat.placements[0];
+    let extent = ExtentId::from_wire(&stat.extents[0].id).expect("an id");
     let (place, tenant) = (&placement.places[0], Peer::of(&cluster.ca(), "tenant/demo"));
     let attempt = async |scope, grant| {
         let shard = |extent: ExtentId| {
@@ -221,10 +222,12 @@ async fn grants(cluster: &TestCluster) {
 /// A limited certificate opens a shard only with a grant of its own, even while other certificates need none. It writes no shard that
 /// a salvage would take for an object outside its prefix.
 async fn nodes_enforce_limits(cluster: &TestCluster) {
-    let (now, bucket) = (cluster.operator().await.now(), cluster.bucket().await);
+    let now = cluster.operator().await.now();
+    let bucket = cluster.bucket().await;
     put(&bucket, "outside", Content::new(1, 300_000)).await.expect("put");
     let stat = bucket.stat(&key("outside")).await.expect("stat");
-    let (placement, extent) = (&stat.placements[0], ExtentId::from_wire(&stat.extents[0].id).expect("an id"));
+    let placement = &stat.placements[0];
+    let extent = ExtentId::from_wire(&stat.extents[0].id).expect("an id");
     let place = &placement.places[0];
     let shard = |extent: ExtentId| {
         Some(wire::ShardName { group: placement.group, extent: extent.to_wire(), stripe: 0, slot: 0 })
@@ -252,7 +255,8 @@ async fn nodes_enforce_limits(cluster: &TestCluster) {
         assert_eq!(refusal(read.into_call(), b"").await, expected);
     }
 
-    let (payload, mut crc) = ([5; 64], codec::Crc32c::new());
+    let payload = [5; 64];
+    let mut crc = codec::Crc32c::new();
     crc.update(&payload);
     let read = wire::ReadShard { shard: shard(extent), disk: place.disk, ..Default::default() };
     let stored = Peer::of(&cluster.ca(), "node/9").call(&place.address, Role::Node, read.into_call()).await;

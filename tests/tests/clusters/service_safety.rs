@@ -21,15 +21,21 @@ const SECRET: &str = "the salary of the mayor ";
 
 /// Issues a certificate of the tenant into the directory `name`, and returns its three files.
 fn issue(test: &TestCluster, name: &str, limits: &str) -> [std::path::PathBuf; 3] {
-    let (authority, out) = (test.directory().join("ca"), test.directory().join(name));
+    issue_aloud(test, name, limits).0
+}
+
+/// Like [`issue`], with the text that the command has printed.
+fn issue_aloud(test: &TestCluster, name: &str, limits: &str) -> ([std::path::PathBuf; 3], String) {
+    let authority = test.directory().join("ca");
+    let out = test.directory().join(name);
     let mut command = Command::new(program::path("cadoled"));
     command
         .args(["ca", "issue", "--role=tenant", "--id=demo", "--dir"])
         .arg(authority)
         .arg("--out")
         .arg(&out);
-    program::run(command.args(limits.split_whitespace())).ok();
-    ["ca.crt", "tenant-demo.crt", "tenant-demo.key"].map(|file| out.join(file))
+    let said = program::run(command.args(limits.split_whitespace())).ok().out;
+    (["ca.crt", "tenant-demo.crt", "tenant-demo.key"].map(|file| out.join(file)), said)
 }
 
 fn builder(test: &TestCluster) -> Builder {
@@ -63,7 +69,8 @@ async fn a_limited_service_encrypts_for_s3() {
         with_files(&test, &issue(&test, "payroll", "--bucket files --prefix pay/ --preset backup")).await;
     let bucket = cluster.ensure_bucket("files").await.expect("the bucket exists");
 
-    let (short, long) = (SECRET.repeat(2), SECRET.repeat(400_000));
+    let short = SECRET.repeat(2);
+    let long = SECRET.repeat(400_000);
     bucket.put("pay/short", short.clone()).await.expect("stored");
     assert_eq!(bucket.put("pay/long", long.clone()).await.expect("stored").size, long.len() as u64);
     let mut writer = bucket.writer("pay/written").await.expect("opened");
@@ -121,6 +128,41 @@ async fn a_limited_service_encrypts_for_s3() {
     let mut list = Command::new(program::path("cadoled"));
     let listed = program::run(list.args(["ca", "list", "--dir"]).arg(test.directory().join("ca"))).ok().out;
     assert!(listed.contains("limited to read, write, delete, list in bucket files at \"pay/\""), "{listed}");
+
+    a_stolen_certificate_is_replaced(&test, &bucket).await;
+    further_rights_can_be_added(&test).await;
+}
+
+/// The operator follows the output of `ca issue`, and the manual's advice for a stolen certificate.
+async fn a_stolen_certificate_is_replaced(test: &TestCluster, thief: &Bucket) {
+    let (files, said) = issue_aloud(test, "payroll-2", "--bucket files --prefix pay/ --preset backup");
+    let serial = said.lines().find(|line| line.contains("  until ")).expect(&said).split_whitespace().next();
+    let (_, advised) = said.trim().rsplit_once("clusterctl ").expect(&said);
+    let advised = advised.replace("SERIAL", serial.expect("a serial number"));
+    program::run(&mut clusterctl(test, &format!("{advised} --yes"))).ok();
+    program::run(&mut clusterctl(test, "s3 tenant-key renew demo --yes")).ok();
+
+    let refused = eventually("the thief is refused", async || thief.head("pay/short").await.err()).await;
+    assert_eq!(refused.kind(), ErrorKind::Forbidden, "{refused}");
+    test.bucket().head("pay/short").await.expect("the other services of the tenant go on");
+    let successor = with_files(test, &files).await.bucket("files").expect("a name");
+    successor.put("pay/later", SECRET).await.expect("stored");
+    assert_eq!(text(&successor, "pay/short").await.expect("read"), SECRET.repeat(2));
+}
+
+async fn further_rights_can_be_added(test: &TestCluster) {
+    test.bucket().enable_lock(None).await.expect("enabled");
+    for (option, may_lock, may_delete_versions) in
+        [("", false, false), ("--lock", true, false), ("--delete-versions", false, true)]
+    {
+        let files = issue(test, "archive", &format!("--bucket files --preset backup {option}"));
+        let bucket = with_files(test, &files).await.bucket("files").expect("a name");
+        let first = bucket.put("archive", "1").await.expect("stored").version;
+        let second = bucket.put("archive", "2").await.expect("stored").version;
+        assert_eq!(bucket.legal_hold("archive", Some(first)).await.is_ok(), may_lock, "{option}");
+        let deleted = bucket.delete("archive").version(second).await;
+        assert_eq!(deleted.is_ok(), may_delete_versions, "{option}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -275,7 +317,8 @@ async fn scattered_reads_are_cheap(test: &TestCluster) {
 }
 
 async fn small_mistakes_are_named(test: &TestCluster) {
-    let (bucket, path) = (test.bucket(), "empty".into());
+    let bucket = test.bucket();
+    let path = "empty".into();
     let version = bucket.put("empty", "").await.expect("stored").version;
     let range = bucket.get("empty").range(0..5).await.expect_err("no such bytes");
     assert!(range.to_string().contains("the object is empty"), "{range}");
@@ -304,24 +347,23 @@ async fn small_mistakes_are_named(test: &TestCluster) {
     bucket.head("empty").await.expect_err("deleted");
 }
 
-/// The runtimes have neither sockets nor timers, and the first one stays idle.
+/// The runtimes that use the handles have neither sockets nor timers, and the first one stays idle.
 fn handles_need_no_runtime(builder: Builder) {
     let [first, second] =
         [(); 2].map(|()| tokio::runtime::Builder::new_current_thread().build().expect("a runtime"));
     let cluster = first.block_on(builder.connect()).expect("connected");
     let bucket = cluster.bucket("files").expect("a name");
-    let upload_bytes = || second.block_on(bucket.settings()).expect("settings").upload_bytes;
-    let wait_until = |what: &str, holds: &dyn Fn() -> bool| {
-        let pauses =
-            (0..1200).take_while(|_| !holds()).map(|_| std::thread::sleep(Duration::from_millis(50)));
-        assert!(pauses.count() < 1200, "waited in vain until {what}");
+    let timers = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+    let wait_until = |what: &str, holds: fn(u64) -> bool| {
+        let check = async || holds(bucket.settings().await.expect("settings").upload_bytes).then_some(());
+        timers.block_on(eventually(what, check));
     };
 
     let mut writer = second.block_on(bucket.writer("dropped").into_future()).expect("opened");
     second.block_on(writer.write_all(&Content::new(1, 5 << 20).bytes())).expect("written");
-    wait_until("the put has a part", &|| upload_bytes() > 0);
+    wait_until("the put has a part", |bytes| bytes > 0);
     drop(writer);
-    wait_until("the part is gone", &|| upload_bytes() == 0);
+    wait_until("the part is gone", |bytes| bytes == 0);
     let reader = second.block_on(bucket.reader("archive")).expect("opened");
     drop((first, second));
     drop((reader, bucket, cluster));

@@ -4,7 +4,8 @@
 //! - The ETag of an object is its version, which differs from the ETag that S3 gateways give.
 //! - [`ObjectMeta::version`] is present when the bucket keeps older versions.
 //! - A copy has the attributes and tags of its source. It has the default retention of the bucket, never the lock of its source.
-//! - Objects are encrypted and decrypted as by [`Bucket`]. One that [only a gateway can read](crate::Error::Encrypted) gives `NotSupported`.
+//! - Objects are encrypted and decrypted as by [`Bucket`]. One that [only a gateway can read](crate::Error::Encrypted)
+//!   gives `NotSupported`.
 //! - Multipart uploads, tags and attributes other than the content type and metadata need a cluster whose last upgrade is
 //!   finalized.
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use proto::limits::{DAY_MS, HOUR_MS, KEY_NOTICES_MAX};
+use proto::marks::{FROZEN, GRACE_FULL};
 use proto::{ByteSize, ErrorCode, Failure, Timestamp, wire};
 
 use crate::db::cow::CopyOnWrite;
@@ -117,14 +118,14 @@ impl TenantLayer {
         let Some(ledger) = self.ledger(tenant) else { return Ok(()) };
         if let Some(wire::Frozen { since_ms, reason }) = &ledger.frozen {
             let sentence = format!(
-                "tenant {tenant} is frozen since {}, by {reason}: it can be read, but not changed, until an operator thaws it",
+                "tenant {tenant} {FROZEN} {}, by {reason}: it can be read, but not changed, until an operator thaws it",
                 Timestamp::from_millis(*since_ms)
             );
             return Err(Failure::new(ErrorCode::Locked, sentence));
         }
         if lacks_room {
             let sentence = format!(
-                "the cluster has no room for more deleted data of tenant {tenant}: {} in {} deleted or replaced versions are \
+                "the cluster has {GRACE_FULL} of tenant {tenant}: {} in {} deleted or replaced versions are \
                  in their grace period; wait until the oldest are purged, or ask an operator to purge them",
                 ByteSize(ledger.deleted_bytes),
                 ledger.deleted_versions

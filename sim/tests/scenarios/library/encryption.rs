@@ -124,8 +124,8 @@ fn services_and_gateways_read_each_other() {
 fn a_bucket_that_encrypts_takes_no_plain_object() {
     scenario(plan(), async |cluster, _| {
         let _site = site(cluster).await;
-        let (bucket, other) =
-            (Program::start(cluster, TENANT).await.bucket, Program::start(cluster, TENANT).await.bucket);
+        let bucket = Program::start(cluster, TENANT).await.bucket;
+        let other = Program::start(cluster, TENANT).await.bucket;
         put(&bucket, &key("a"), content(1, 10)).await.unwrap();
         let upload = bucket.create_upload(&key("b"), Default::default()).await.unwrap();
         encrypt(&other).await;
@@ -134,8 +134,13 @@ fn a_bucket_that_encrypts_takes_no_plain_object() {
         assert_eq!(outdated.advice(), Remedy::Retry, "{outdated}");
         put(&bucket, &key("a"), content(2, 10)).await.unwrap();
         assert!(bucket.describe(&key("a"), None).await.unwrap().facts.encryption.is_some());
+        let id = upload.id();
         let begun_plain = upload.put(content(1, SIZE), Default::default()).await.unwrap_err();
         assert!(begun_plain.to_string().contains("begin a new one"), "{begun_plain}");
+        bucket.client().abort_upload(&key("b"), id).await.unwrap();
+        let upload = bucket.create_upload(&key("b"), Default::default()).await.unwrap();
+        upload.put(content(1, SIZE), Default::default()).await.unwrap();
+        assert!(bucket.describe(&key("b"), None).await.unwrap().facts.encryption.is_some());
         let without_keys = bucket.client().put(&key("c"), content(1, 10), PutOptions::default()).await;
         assert_eq!(without_keys.unwrap_err().code(), Some(ErrorCode::WrongBucketState));
     });
@@ -204,8 +209,11 @@ fn keys_go_only_to_services_of_their_tenant() {
     scenario(plan(), async |cluster, _| {
         let _site = site(cluster).await;
         let gateway = connect(cluster, "gateway", "s3-2").await;
-        let (own, other) = (Program::start(cluster, TENANT).await, Program::start(cluster, TENANTS[1]).await);
-        let (own, other, tenant) = (own.service.client(), other.service.client(), TENANT.parse().unwrap());
+        let own = Program::start(cluster, TENANT).await;
+        let other = Program::start(cluster, TENANTS[1]).await;
+        let own = own.service.client();
+        let other = other.service.client();
+        let tenant = TENANT.parse().unwrap();
         let server = connect(cluster, "meta", "9").await;
         let answer =
             async |request: &wire::KeyRequest| delivery::answer(&gateway, ring(), request).await.unwrap();

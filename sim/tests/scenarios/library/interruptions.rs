@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{Precondition, PutOptions, Resumed};
 use objects::Error;
-use proto::{CommandId, ObjectKey, Version, wire};
+use proto::{CommandId, Level, ObjectKey, Version, wire};
 use sim::world::cluster::PROFILE;
 use simhost::net::{Link, Sent, Tap, Verdict};
 use simhost::{HostId, World};
@@ -20,11 +20,24 @@ use super::{
     Bucket, Program, SIZE, Stalling, TENANT, TIMEOUT, content, encrypt, key, obey, open, plan, put, read,
     site,
 };
-use crate::scenario_within;
+use crate::scenario_at;
 use crate::small::SECOND;
 
 /// A call that meets a fault of this length returns an error.
 const FAULT_TIME: Duration = TIMEOUT.saturating_add(SECOND);
+
+/// Each case shortens the longest retention of the bucket a little from this value.
+const LONGEST_RETENTION_MS: u64 = 1 << 34;
+
+/// The bucket and the cluster in which the calls are made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Setup {
+    Plain,
+    /// The bucket encrypts, and has versions and object lock.
+    Strict,
+    /// The servers are those of release 0.4.0, which cannot withdraw a command.
+    WithoutWithdrawals,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -105,10 +118,16 @@ enum Call {
     DeleteVersion,
     DeleteMany,
     SetTags,
+    Retain,
+    LegalHold,
+    SetBucket,
+    SetObjectLock,
     Get,
     GetRange,
     Head,
     List,
+    ListVersions,
+    ListUploads,
     CreateAndDeleteBucket,
 }
 
@@ -118,6 +137,8 @@ enum Effect {
     Stored(Version, Bytes),
     Deleted,
     VersionGone,
+    /// The bucket has this value in its tag, and the key is unchanged.
+    BucketTagged(String),
     None,
 }
 
@@ -131,6 +152,8 @@ struct Case<'a> {
     old: Option<(Version, Bytes)>,
     /// The caller saves the id of its upload.
     upload: Option<CommandId>,
+    /// The retention and the hold that the caller has chosen, and uses again in a repeat.
+    lock: Option<(Option<wire::Retention>, Option<bool>)>,
 }
 
 impl<'a> Case<'a> {
@@ -147,13 +170,14 @@ impl<'a> Case<'a> {
         if call == Call::AbortUpload {
             upload = Some(program.bucket.create_upload(&key, Default::default()).await.unwrap().id());
         }
-        Self { world, program, call, key, old, upload }
+        Self { world, program, call, key, old, upload, lock: None }
     }
 
     /// Makes the call as a caller who obeys, and checks its result.
     async fn run(&mut self) -> Result<Effect, Error> {
-        let Self { world, program, call, key, old, upload } = self;
-        let (bucket, client) = (&program.bucket, program.bucket.client());
+        let Self { world, program, call, key, old, upload, lock } = self;
+        let bucket = &program.bucket;
+        let client = program.bucket.client();
         let (old_version, old_bytes) = old.clone().unwrap_or((Version(0), Bytes::new()));
         let precondition = match call {
             Call::PutIfAbsent | Call::SlowPutIfAbsent | Call::CopyIfAbsent => Precondition::IfAbsent,
@@ -238,6 +262,37 @@ impl<'a> Case<'a> {
                 assert_eq!(obey(world, async || bucket.describe(key, None).await).await?.facts.tags.len(), 1);
                 Effect::None
             }
+            Call::Retain | Call::LegalHold => {
+                let mode = wire::LockMode::Compliance.into();
+                let until_ms = program.service.client().now().as_millis() + 3_600_000;
+                let (retention, hold) = *lock.get_or_insert(match call {
+                    Call::Retain => (Some(wire::Retention { mode, until_ms }), None),
+                    _ => (None, Some(true)),
+                });
+                obey(world, async || client.set_lock(key, old_version.0, retention, hold).await).await?;
+                let found = obey(world, async || client.describe(key, old_version.0).await).await?;
+                let found = found.0.facts.lock.unwrap();
+                assert_eq!((found.retention, found.is_held()), (retention, hold.is_some()));
+                Effect::None
+            }
+            Call::SetBucket => tag_bucket(world, bucket, format!("{}", old_version.0)).await?,
+            Call::SetObjectLock => {
+                let longest_ms = Some(LONGEST_RETENTION_MS - old_version.0);
+                obey(world, async || client.set_object_lock(None, longest_ms).await).await?;
+                let settings = obey(world, async || client.settings().await).await?;
+                assert_eq!(settings.lock.map(|lock| lock.longest_retention_ms), longest_ms);
+                Effect::None
+            }
+            Call::ListVersions => {
+                let list = wire::ListVersions { prefix: key.as_bytes().clone(), ..Default::default() };
+                let page = obey(world, async || client.versions(list.clone()).await).await?;
+                assert_eq!(page.versions[0].info.version, old_version);
+                Effect::None
+            }
+            Call::ListUploads => {
+                assert_eq!(obey(world, async || client.uploads(Default::default()).await).await?.uploads, []);
+                Effect::None
+            }
             Call::Get | Call::GetRange => {
                 let range = if *call == Call::Get { 0..SIZE } else { 65_000..135_000 };
                 let mut download =
@@ -266,8 +321,8 @@ impl<'a> Case<'a> {
             }
             Call::CreateAndDeleteBucket => {
                 let tenant = program.service.client().tenant(TENANT.parse().unwrap());
-                let (name, profile) =
-                    (format!("bucket-{}", old_version.0).parse().unwrap(), PROFILE.parse().unwrap());
+                let name = format!("bucket-{}", old_version.0).parse().unwrap();
+                let profile = PROFILE.parse().unwrap();
                 obey(world, async || tenant.create_bucket(&name, &profile).await).await?;
                 obey(world, async || tenant.delete_bucket(&name).await).await?;
                 Effect::None
@@ -277,10 +332,17 @@ impl<'a> Case<'a> {
 
     /// Makes the call with a fault. Returns `None` if the call has fewer messages.
     async fn run_with(&mut self, fault: Fault, point: usize) -> Option<Effect> {
-        let (world, host) = (self.world, self.program.host.id());
-        let (messages, is_active, begun) = Default::default();
-        let saboteur =
-            Arc::new(Saboteur { world: world.clone(), host, fault, point, messages, is_active, begun });
+        let world = self.world;
+        let host = self.program.host.id();
+        let saboteur = Arc::new(Saboteur {
+            world: world.clone(),
+            host,
+            fault,
+            point,
+            messages: AtomicUsize::new(0),
+            is_active: AtomicBool::new(false),
+            begun: Notify::new(),
+        });
         let is_dropped = matches!(fault, Fault::DropAndRepeat | Fault::DropAndOverwrite);
         let until_drop = async {
             saboteur.begun.notified().await;
@@ -299,6 +361,9 @@ impl<'a> Case<'a> {
         let result = match ended {
             Some(result) => result,
             None if fault == Fault::DropAndRepeat => Box::pin(self.run()).await,
+            None if self.call == Call::SetBucket => {
+                tag_bucket(world, &self.program.bucket, "later".into()).await
+            }
             None => {
                 let bytes = content(1, 10);
                 let later =
@@ -324,7 +389,7 @@ impl<'a> Case<'a> {
     fn expected(&self, effect: &Effect, is_versioned: bool) -> Vec<Option<Version>> {
         let old = Vec::from_iter(self.old.as_ref().map(|(version, _)| Some(*version)));
         match effect {
-            Effect::None => old,
+            Effect::None | Effect::BucketTagged(_) => old,
             Effect::Stored(version, _) if is_versioned => [vec![Some(*version)], old].concat(),
             Effect::Stored(version, _) => vec![Some(*version)],
             Effect::Deleted if is_versioned => [vec![None], old].concat(),
@@ -333,21 +398,30 @@ impl<'a> Case<'a> {
     }
 }
 
+async fn tag_bucket(world: &World, bucket: &Bucket, value: String) -> Result<Effect, Error> {
+    let tags = Some(wire::Tags { tags: [("case".to_owned(), value.clone())].into() });
+    let set = wire::SetBucket { tags, ..Default::default() };
+    obey(world, async || bucket.client().set(set.clone()).await).await?;
+    Ok(Effect::BucketTagged(value))
+}
+
 /// Whether a caller who has dropped the call may count on one effect of a repeat. The others are several calls, or say that any part
 /// of them may have happened.
 fn may_repeat_after_drop(call: Call) -> bool {
     !matches!(call, Call::Multipart | Call::DeleteMany)
 }
 
-/// `is_strict` stands for a bucket that encrypts and has versions.
-fn interrupt(calls: &[Call], is_strict: bool) {
-    scenario_within(Duration::from_hours(24), plan(), async |cluster, world| {
+fn interrupt(calls: &[Call], setup: Setup) {
+    let level = if setup == Setup::WithoutWithdrawals { Level::from_wire(4) } else { Level::NEWEST };
+    let is_strict = setup == Setup::Strict;
+    scenario_at(level, Duration::from_hours(24), plan(), async |cluster, world| {
         let _site = site(cluster).await;
-        let (program, judge) =
-            (Program::start(cluster, TENANT).await, Program::start(cluster, TENANT).await.bucket);
+        let program = Program::start(cluster, TENANT).await;
+        let judge = Program::start(cluster, TENANT).await.bucket;
         if is_strict {
             let versioning = Some(wire::Versioning::Enabled.into());
             judge.client().set(wire::SetBucket { versioning, ..Default::default() }).await.unwrap();
+            judge.client().set_object_lock(Some(Default::default()), None).await.unwrap();
             encrypt(&judge).await;
         }
         put(&judge, &key("source"), content(0, SIZE)).await.unwrap();
@@ -365,16 +439,22 @@ fn interrupt(calls: &[Call], is_strict: bool) {
                     assert!(point >= 2, "{name}: each call has a request and an answer");
                     break;
                 };
-                let (mut found, mut expected) =
-                    (case.versions(&judge).await, case.expected(&effect, is_strict));
+                let mut found = case.versions(&judge).await;
+                let mut expected = case.expected(&effect, is_strict);
                 if fault == Fault::DropAndOverwrite {
                     // The dropped call may have had its effect first.
                     found.truncate(1);
                     expected.truncate(1);
                 }
                 assert_eq!(found, expected, "{name}");
-                if let Effect::Stored(_, bytes) = effect {
-                    assert!(read(&judge, &case.key, None).await.unwrap() == bytes, "{name}");
+                match effect {
+                    Effect::Stored(_, bytes) => {
+                        assert!(read(&judge, &case.key, None).await.unwrap() == bytes, "{name}");
+                    }
+                    Effect::BucketTagged(value) => {
+                        assert_eq!(judge.client().settings().await.unwrap().tags["case"], value, "{name}");
+                    }
+                    Effect::Deleted | Effect::VersionGone | Effect::None => {}
                 }
                 if fault == Fault::DropAndOverwrite
                     && let Some(id) = case.upload
@@ -393,16 +473,16 @@ fn interrupt(calls: &[Call], is_strict: bool) {
 macro_rules! interruptions {
     ($($name:ident: $($call:ident),+;)+) => {$(
         mod $name {
-            use super::{Call, interrupt};
+            use super::{Call, Setup, interrupt};
 
             #[test]
             fn in_a_plain_bucket() {
-                interrupt(&[$(Call::$call),+], false);
+                interrupt(&[$(Call::$call),+], Setup::Plain);
             }
 
             #[test]
             fn with_encryption_and_versions() {
-                interrupt(&[$(Call::$call),+], true);
+                interrupt(&[$(Call::$call),+], Setup::Strict);
             }
         }
     )+};
@@ -412,6 +492,18 @@ interruptions! {
     puts: Put, SmallPut, PutIfAbsent, PutIfVersion;
     slow_puts: SlowPutIfAbsent;
     uploads: Upload, Multipart, AbortUpload;
-    other_changes: Copy, CopyIfAbsent, Delete, DeleteIfVersion, DeleteVersion, DeleteMany, SetTags, CreateAndDeleteBucket;
-    reads: Get, GetRange, Head, List;
+    other_changes: Copy, CopyIfAbsent, Delete, DeleteIfVersion, DeleteVersion, DeleteMany, SetTags, SetBucket, CreateAndDeleteBucket;
+    reads: Get, GetRange, Head, List, ListVersions, ListUploads;
+}
+
+#[test]
+fn locks() {
+    interrupt(&[Call::Retain, Call::LegalHold, Call::SetObjectLock], Setup::Strict);
+}
+
+/// The library then sends the unanswered command again, so that it has its effect before the next one.
+#[test]
+fn changes_in_a_cluster_that_cannot_withdraw() {
+    let calls = [Call::SmallPut, Call::PutIfAbsent, Call::DeleteIfVersion, Call::SetBucket];
+    interrupt(&calls, Setup::WithoutWithdrawals);
 }

@@ -155,7 +155,8 @@ impl Source for Stalling {
 fn each_cause_has_its_remedy() {
     scenario(plan(), async |cluster, world| {
         let (site, _gateway) = site(cluster).await;
-        let (admin, tenant) = (site.alice.admin(), TENANT.parse().unwrap());
+        let admin = site.alice.admin();
+        let tenant = TENANT.parse().unwrap();
         let Program { host, bucket, .. } = Program::start(cluster, TENANT).await;
         let attempt = async || put(&bucket, &key("a"), content(1, SIZE)).await;
         let advice = async || attempt().await.unwrap_err().advice();
@@ -192,7 +193,8 @@ fn transfers_share_one_memory_limit() {
                 encrypt(&bucket).await;
             }
             let transfer = async |(number, size): (u64, usize)| {
-                let (name, bytes) = (key(&number.to_string()), content(number, size));
+                let name = key(&number.to_string());
+                let bytes = content(number, size);
                 put(&bucket, &name, bytes.clone()).await.unwrap();
                 assert!(read(&bucket, &name, None).await.unwrap() == bytes);
             };
@@ -278,7 +280,9 @@ fn a_limited_certificate_stays_within_its_limits() {
 
 /// The calls at this prefix that are not forbidden.
 async fn allowed_calls(bucket: &Bucket, prefix: &'static str) -> String {
-    let (old, new, client) = (key(&format!("{prefix}a")), key(&format!("{prefix}b")), bucket.client());
+    let old = key(&format!("{prefix}a"));
+    let new = key(&format!("{prefix}b"));
+    let client = bucket.client();
     let list = client::ListOptions { prefix: prefix.into(), ..Default::default() };
     let upload = async {
         bucket.create_upload(&new, Default::default()).await?.put(content(1, SIZE), Default::default()).await

@@ -8,8 +8,8 @@ use tests::{TestCluster, eventually};
 /// A server and a node of the release answer a certificate of the tenant, and refuse a limited one.
 pub(super) async fn check_refusal(cluster: &TestCluster, version: &Released) {
     let limits = Confinement::parse("rights=read,list").expect("limits");
-    let (wide, limited) =
-        (Peer::of(&cluster.ca(), "tenant/demo"), Peer::with(&peer::issue_confined(&cluster.ca(), &limits)));
+    let wide = Peer::of(&cluster.ca(), "tenant/demo");
+    let limited = Peer::with(&peer::issue_confined(&cluster.ca(), &limits));
     for (daemon, role, call) in [
         ("meta-1", Role::Meta, wire::ClusterInfo {}.into_call()),
         ("node-1", Role::Node, wire::ReadShard::default().into_call()),
