@@ -4,6 +4,8 @@
 //! sender has a token or a certificate, and a repeated request only yields a certificate for the same key. A reply counts only
 //! if the authority that the daemon knows has signed it.
 
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 use std::{fmt, fs, io};
@@ -133,13 +135,30 @@ fn install(
     pem: &str,
     fits: impl Fn(&Certificate) -> bool,
 ) -> Result<(), AuthorityError> {
-    let file = NewFile::beside(&paths.certificate, pem.as_bytes(), CERTIFICATE_MODE)
-        .map_err(|error| io_error(&paths.certificate, error))?;
+    let file =
+        new_certificate_file(&paths.certificate, pem).map_err(|error| io_error(&paths.certificate, error))?;
     let trial = CredentialPaths { certificate: file.path().to_owned(), ..paths.clone() };
     if !fits(trial.credentials().map_err(|error| remote(address, error))?.certificate()) {
         return Err(remote(address, "it has sent another certificate"));
     }
     file.replace(&paths.certificate).map_err(|error| io_error(&paths.certificate, error))
+}
+
+/// A renewed certificate keeps the owner and the mode of its file. The units have the umask 0077, and backups read the certificate
+/// of a metadata server through its group.
+fn new_certificate_file(path: &Path, pem: &str) -> io::Result<NewFile> {
+    let file = NewFile::beside(path, pem.as_bytes(), CERTIFICATE_MODE)?;
+    let old = match path.metadata() {
+        Ok(old) => old,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(file),
+        Err(error) => return Err(error),
+    };
+    // A daemon cannot give a file to another user. Its renewal must not fail for that, so the file then becomes its own.
+    if fchown(file.as_file(), Some(old.uid()), Some(old.gid())).is_err() {
+        drop(fchown(file.as_file(), None, Some(old.gid())));
+    }
+    file.as_file().set_permissions(old.permissions())?;
+    Ok(file)
 }
 
 async fn ask(address: &str, request: Request) -> Result<wire::CertificateReply, AuthorityError> {

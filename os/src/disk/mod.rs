@@ -21,6 +21,7 @@ mod file;
 mod lanes;
 mod load;
 mod mounts;
+mod owner;
 mod response_timer;
 mod ring;
 mod smart;
@@ -356,14 +357,22 @@ fn lock(directory: &OwnedFd, path: &Path) -> Result<OwnedFd, StorageError> {
         opened => opened,
     };
     let lock = lock.map_err(|e| errors::from(e, what()))?;
-    transfer::retried(|| fs::flock(&lock, FlockOperation::NonBlockingLockExclusive)).map_err(|error| {
-        if error == Errno::WOULDBLOCK {
-            StorageError::new(StorageErrorKind::Locked, format!("{} is in use", path.display()))
-        } else {
-            errors::from(error, what())
+    match transfer::retried(|| fs::flock(&lock, FlockOperation::NonBlockingLockExclusive)) {
+        Ok(()) => Ok(lock),
+        Err(Errno::WOULDBLOCK) => Err(lock_is_taken(&lock, path)),
+        Err(error) => Err(errors::from(error, what())),
+    }
+}
+
+fn lock_is_taken(lock: &OwnedFd, path: &Path) -> StorageError {
+    let path = path.display();
+    match fs::fstat(lock).ok().as_ref().and_then(owner::stuck_owner) {
+        Some(owner) => {
+            let text = format!("{path} hangs: the stopped process {owner} still waits for it in the kernel");
+            StorageError::new(StorageErrorKind::Io, text)
         }
-    })?;
-    Ok(lock)
+        None => StorageError::new(StorageErrorKind::Locked, format!("{path} is in use")),
+    }
 }
 
 fn reserve(file: &OwnedFd, size_bytes: u64) -> Result<(), Errno> {

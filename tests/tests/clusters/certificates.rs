@@ -1,7 +1,9 @@
 //! Certificates that expire, and are renewed under running daemons.
 
 use std::collections::BTreeSet;
+use std::fs::Permissions;
 use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
@@ -133,6 +135,21 @@ async fn a_puller_is_a_daemon() {
     let other = aging("reader/restore").credentials().expect("credentials");
     let refusal = os::ca::renew(&address, &other).await.expect_err("refused");
     assert!(refusal.to_string().contains("--renew-reader restore"), "{refusal}");
+}
+
+/// Backups read the certificate of a metadata server through its group.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renewal_keeps_the_mode_of_the_file() {
+    let cluster = TestCluster::make(Shape { metas: 1, ..shape() }).await;
+    let (_authority, address) = start_authority(&cluster, &[]).await;
+    let day = Duration::from_hours(24);
+    let paths = peer::issue_from(&cluster.ca(), "meta/1", SystemTime::now() - 80 * day, 90 * day);
+    let before = std::fs::read(&paths.certificate).expect("a certificate");
+    std::fs::set_permissions(&paths.certificate, Permissions::from_mode(0o660)).expect("changed");
+
+    os::ca::renew(&address, &paths.credentials().expect("credentials")).await.expect("renewed");
+    assert_ne!(std::fs::read(&paths.certificate).expect("a certificate"), before);
+    assert_eq!(paths.certificate.metadata().expect("a file").permissions().mode() & 0o777, 0o660);
 }
 
 /// A token gets one node its certificate. A daemon renews an aging certificate by itself, under the same serial number.
