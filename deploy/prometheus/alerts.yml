@@ -29,6 +29,15 @@ groups:
           summary: "{{ $labels.place }}: One of the servers that keep the list of files does not answer."
           command: "clusterctl meta ls"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#meta_silent"
+      - alert: CadoleMetaAway
+        expr: "max by (code, id, place) (cadole_problem{code=\"META_AWAY\"})"
+        for: 2m
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ $labels.place }}: One of the servers that keep the list of files is switched off for planned work."
+          command: "clusterctl maintenance ls"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#meta_away"
       - alert: CadoleMetaStalled
         expr: "max by (code, id, place) (cadole_problem{code=\"META_STALLED\"})"
         for: 1m
@@ -678,7 +687,7 @@ groups:
           command: "systemctl status cadole-meta"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/monitoring.md#cadolenoleader"
       - alert: CadoleNoRedundancy
-        expr: "max(cadole_redundancy_bytes{disks_tolerated=\"0\"}) > 0"
+        expr: "max(cadole_redundancy_bytes{disks_tolerated=\"0\"}) > 0 unless max(cadole_absences_announced) == 1"
         for: 5m
         labels:
           severity: critical

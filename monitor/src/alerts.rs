@@ -52,7 +52,7 @@ pub fn alerts() -> Vec<Alert> {
             "CadoleNoRedundancy",
             Severity::Critical,
             "5m",
-            r#"max(cadole_redundancy_bytes{disks_tolerated="0"}) > 0"#,
+            r#"max(cadole_redundancy_bytes{disks_tolerated="0"}) > 0 unless max(cadole_absences_announced) == 1"#,
             "{{ $value | humanize1024 }}B of objects tolerate no further failure.",
             "clusterctl status",
         ),

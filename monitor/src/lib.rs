@@ -21,6 +21,7 @@ pub mod dashboards;
 pub mod energy;
 pub mod health;
 pub mod load;
+mod maintenance;
 pub mod metadata;
 pub mod metrics;
 pub mod page;

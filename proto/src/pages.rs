@@ -63,6 +63,17 @@ impl wire::DiskStatus {
     }
 }
 
+impl wire::MemberStatus {
+    /// Whether the server's address has the same host as this `host:port`.
+    pub fn is_on_host_of(&self, address: &str) -> bool {
+        let own = self.member.as_ref().and_then(|member| member.address.rsplit_once(':'));
+        match (own, address.rsplit_once(':')) {
+            (Some((own, _)), Some((other, _))) => own.eq_ignore_ascii_case(other),
+            _ => false,
+        }
+    }
+}
+
 impl wire::GetStatusReply {
     /// The nodes in maintenance.
     pub fn maintenance(&self) -> &[wire::Maintenance] {

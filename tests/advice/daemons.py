@@ -6,7 +6,7 @@ import signal
 import threading
 import time
 
-from harness import REPOSITORY, WithCluster, eventually, finding, run, setUpModule  # noqa: F401
+from harness import RACKS, REPOSITORY, WithCluster, eventually, finding, run, setUpModule  # noqa: F401
 
 
 class Nodes(WithCluster):
@@ -107,6 +107,19 @@ class MetadataServers(WithCluster):
         cluster.kill("meta-2")
         with cluster.problem("META_SILENT") as advice:
             advice.says("start it again")
+            cluster.start_daemons("meta-2")
+
+    def test_a_server_is_away_with_its_rack(self):
+        cluster = self.cluster
+        cluster.build(metas=3)
+        cluster.kill("meta-2")
+        cluster.launch(f"set meta-2 meta.rack='{RACKS[1]}'")
+        cluster.start_daemons("meta-2")
+        cluster.retry(f"maintenance start rack {RACKS[1]} --for 1h")
+        eventually("the leader knows the rack", lambda: RACKS[1] in cluster.ctl("meta ls"))
+        cluster.kill("meta-2")
+        with cluster.problem("META_AWAY") as advice:
+            advice.says("start it before the maintenance ends")
             cluster.start_daemons("meta-2")
 
     def restart_with_a_bad_drive(self):

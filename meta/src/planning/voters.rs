@@ -17,7 +17,7 @@ pub fn with_racks(map: &ClusterMap, mut members: Vec<wire::MemberStatus>) -> Vec
             BTreeSet::from_iter(present_nodes(map).filter(|node| holds(node)).map(rack_of))
         };
         let mut racks = racks_where(&|node| match member.rack.as_str() {
-            "" => shares_host(member, node),
+            "" => member.is_on_host_of(&node.address),
             rack => node.rack.as_str() == rack || rack_of(node) == rack,
         });
         if racks.is_empty() && !member.rack.is_empty() {
@@ -39,11 +39,6 @@ fn present_nodes(map: &ClusterMap) -> impl Iterator<Item = &Node> {
 
 fn rack_of(node: &Node) -> String {
     format!("{}/{}", node.site, node.rack)
-}
-
-fn shares_host(member: &wire::MemberStatus, node: &Node) -> bool {
-    let host = member.member.as_ref().and_then(|member| member.address.rsplit_once(':'));
-    host.zip(node.address.rsplit_once(':')).is_some_and(|(left, right)| left.0.eq_ignore_ascii_case(right.0))
 }
 
 /// The metadata servers, as the leader sees them.
@@ -81,7 +76,7 @@ impl Voters {
     /// The members on a host whose storage nodes are all among these.
     pub fn on_hosts_of(&self, map: &ClusterMap, nodes: &BTreeSet<NodeId>) -> impl Iterator<Item = u64> {
         self.ids(|member| {
-            let mut beside = present_nodes(map).filter(|node| shares_host(member, node)).peekable();
+            let mut beside = present_nodes(map).filter(|node| member.is_on_host_of(&node.address)).peekable();
             beside.peek().is_some() && beside.all(|node| nodes.contains(&node.id))
         })
     }

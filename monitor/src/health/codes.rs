@@ -72,6 +72,9 @@ codes! {
     META_SILENT, Storage, Critical, "5m", "clusterctl meta ls",
         "One of the servers that keep the list of files does not answer.",
         "Un des serveurs qui tiennent la liste des fichiers ne répond pas.";
+    META_AWAY, Storage, Info, "2m", "clusterctl maintenance ls",
+        "One of the servers that keep the list of files is switched off for planned work.",
+        "Un des serveurs qui tiennent la liste des fichiers est arrêté pour une intervention prévue.";
     META_STALLED, Storage, Critical, "1m", "clusterctl health",
         "One of the servers that keep the list of files is stuck. Its disk may have failed.",
         "Un des serveurs qui tiennent la liste des fichiers est bloqué. Son disque est peut-être en panne.";

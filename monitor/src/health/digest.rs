@@ -45,12 +45,17 @@ impl Entry<'_> {
         };
         match *code {
             "NODE_SILENT" | "NODE_AWAY" => return on_each("systemctl start cadole-node"),
-            "META_SILENT" => return on_each("systemctl start cadole-meta"),
+            "META_SILENT" | "META_AWAY" => return on_each("systemctl start cadole-meta"),
             "NODE_UNSTEADY" => return on_each("journalctl --unit cadole-node"),
             "UNREADABLE" => return "clusterctl recover".to_owned(),
             "UNWRITABLE" | "OUTAGE" => return "clusterctl tree --problems".to_owned(),
             "REBUILDING" | "SHARDS_MISSING" => return "clusterctl status --watch".to_owned(),
             _ => {}
+        }
+        if let Some((command, _)) = next.split_once("; but if ")
+            && command.starts_with("clusterctl ")
+        {
+            return command.to_owned();
         }
         if next.starts_with("clusterctl ") && !next.contains([',', ';']) {
             return next.clone();

@@ -9,6 +9,7 @@ use wire::{DiskTrouble, Duty};
 
 use super::certificates::certificates;
 use super::{Problem, Subject};
+use crate::maintenance::is_in_maintenance;
 use crate::space::Space;
 use crate::summary::{awaited_disks, counted_nodes, is_member_up, served_disks};
 use crate::text::{count, disk_place, health, size};
@@ -121,6 +122,10 @@ fn members(status: &wire::GetStatusReply, list: &mut List) {
                 text,
                 "check its disk and the kernel's log; if the disk has failed, replace the server",
             );
+        } else if !is_member_up(member) && is_in_maintenance(status, member) {
+            let text =
+                format!("metadata server {id} is away during the maintenance of its machine or its rack");
+            list.add("META_AWAY", Subject::Meta(id), text, "start it before the maintenance ends");
         } else if !is_member_up(member) {
             let text = format!("metadata server {id} does not answer the leader");
             list.add(
@@ -348,7 +353,13 @@ fn refused_disks(status: &wire::GetStatusReply, list: &mut List) {
 fn advice(disk: &wire::Disk, trouble: DiskTrouble) -> (&'static str, String) {
     let replace = format!("clusterctl disk replace {}", disk.id);
     let next = match trouble {
-        DiskTrouble::Broken => return ("DISK_FAILED", replace),
+        DiskTrouble::Broken => {
+            let next = format!(
+                "{replace}; but if the kernel's log shows that it has only lost its connection and is back, unmount it, and \
+                 type on its machine: cadoled setup disks DEVICE"
+            );
+            return ("DISK_FAILED", next);
+        }
         DiskTrouble::Unspecified => {
             let next = format!("read the log of node {}; if the disk has failed, {replace}", disk.node);
             return ("DISK_FAILED", next);
@@ -745,6 +756,7 @@ mod tests {
             vec![wire::Maintenance { node: 1, ..Default::default() }];
         assert_eq!(self::codes(&announced), ["NODE_AWAY"]);
         codes.extend(self::codes(&announced));
+        codes.extend(self::codes(&crate::maintenance::tests::machine_is_away()));
         let limits = wire::NodeLimits { move_bytes_per_s: Some(1), ..Default::default() };
         announced.upkeep.get_or_insert_default().node_limits = Some(limits);
         announced.disks[1].report.get_or_insert_default().smart =

@@ -8,6 +8,7 @@ use super::{Labels, Metrics, label, seconds};
 use crate::energy::Energy;
 use crate::health::{CODES, Subject, alarms, before, notices, problems};
 use crate::load::Rates;
+use crate::maintenance;
 use crate::sites::{copies, following, lag_ms, vault_name};
 use crate::space::{Space, deleted_bytes, disk_space, growth_bytes_per_day, tenant_bytes};
 use crate::summary::{
@@ -102,6 +103,11 @@ impl Metrics {
             by_tolerance,
         );
         for (name, help, value) in [
+            (
+                "absences_announced",
+                "1 while a maintenance runs, and is the only reason why shards are out of reach.",
+                maintenance::explains_all_absences(status).into(),
+            ),
             (
                 "unreadable_bytes",
                 "Bytes of objects in groups that cannot be read completely.",

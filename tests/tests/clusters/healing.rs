@@ -187,7 +187,7 @@ async fn a_dead_disk_is_replaced() {
     let path = cluster.path().join("node-1").join(old["name"].as_str().expect("a name"));
     std::fs::remove_dir_all(&path).expect("the disk dies");
     let plan = cluster.run(&format!("disk replace {} --dry-run", old["id"])).ok();
-    assert!(plan.err.contains("mount the new disk, empty"), "{}", plan.err);
+    assert!(plan.err.contains("cadoled setup disks "), "{}", plan.err);
     assert_eq!(task(&cluster, "replace-disk"), None);
     std::fs::create_dir(&path).expect("a new disk");
     cluster.start_again("node-1");
