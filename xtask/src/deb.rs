@@ -34,10 +34,11 @@ const PROGRAMS: [(&str, &str); 5] = [
 const TOP_PAGES: [&str; 2] = ["CHANGELOG.md", "SECURITY.md"];
 
 /// Files and folders of the repository, with their places in the package of the servers.
-const FILES: [(&str, &str); 10] = [
+const FILES: [(&str, &str); 11] = [
     ("deploy/debian/preinst", "DEBIAN/preinst"),
     ("deploy/debian/postinst", "DEBIAN/postinst"),
     ("deploy/debian/prerm", "DEBIAN/prerm"),
+    ("deploy/systemd/prepare-backup", "usr/libexec/cadole/prepare-backup"),
     ("deploy/systemd/prepare-drill", "usr/libexec/cadole/prepare-drill"),
     ("deploy/systemd/raise-socket-buffers", "usr/libexec/cadole/raise-socket-buffers"),
     ("deploy/systemd/read-smart", "usr/libexec/cadole/read-smart"),
@@ -60,6 +61,7 @@ pub(crate) fn build(profile: Profile) -> anyhow::Result<Vec<PathBuf>> {
     let (stage, out) = (Stage::create(bin.join("packaged"))?, run::target_directory()?.join("debian"));
     for (program, package) in PROGRAMS {
         eprintln!("moving the symbols of {program} into {SYMBOLS}");
+        stage.add_symbols(&bin, program)?;
         stage.add_program(&bin, program, package)?;
         stage.add_help(&bin, program, package)?;
     }
@@ -69,14 +71,43 @@ pub(crate) fn build(profile: Profile) -> anyhow::Result<Vec<PathBuf>> {
     let licenses = stage.place(CLIENT, "usr/share/doc/cadole-client/third-party-licenses.txt")?;
     fs::write(licenses, licenses::text(&Libraries::of_programs(profile)?)?)?;
     fs::create_dir_all(&out)?;
-    let built = [SERVERS, CLIENT, CHAOS, SYMBOLS].into_iter().map(|package| stage.pack(package, &out));
-    let built = built.collect::<anyhow::Result<Vec<_>>>()?;
+    let mut built = Vec::new();
+    // The symbols are several times as large as the programs, and are rarely installed.
+    for (package, compression) in [(SERVERS, "xz"), (CLIENT, "xz"), (CHAOS, "xz"), (SYMBOLS, "gzip")] {
+        eprintln!("compressing {package}");
+        built.push(stage.pack(package, compression, &out)?);
+    }
     fs::remove_dir_all(&stage.dir)?;
     eprintln!("packaged in {:.0} s", began.elapsed().as_secs_f64());
     for path in &built {
         println!("{} ({} MB)", path.display(), fs::metadata(path)?.len() / 1_000_000);
     }
     Ok(built)
+}
+
+/// Packages the programs of the tests for a server, without compression. Returns the directory of the two packages.
+///
+/// # Errors
+///
+/// As [`build`].
+pub(crate) fn build_for_tests() -> anyhow::Result<PathBuf> {
+    packages::ensure_packaging()?;
+    let bin = run::build(Profile::Dev, &run::INSTALLED)?;
+    let stage = Stage::create(bin.join("packaged"))?;
+    for (program, package) in PROGRAMS.into_iter().filter(|(_, package)| *package != CHAOS) {
+        stage.add_program(&bin, program, package)?;
+        stage.add_help(&bin, program, package)?;
+    }
+    stage.add_files()?;
+    stage.add_manual()?;
+    let out = bin.join("packages");
+    tree::clear(&out)?;
+    fs::create_dir_all(&out)?;
+    for package in [SERVERS, CLIENT] {
+        stage.pack(package, "none", &out)?;
+    }
+    fs::remove_dir_all(&stage.dir)?;
+    Ok(out)
 }
 
 /// Whether this is the package with the debug symbols.
@@ -175,15 +206,20 @@ impl Stage {
         run::check(run::words("cp --recursive --no-target-directory").arg(from).arg(self.place(package, to)?))
     }
 
-    /// Adds the stripped program. Its symbols get the name of its build id, under which debuggers look for them.
-    fn add_program(&self, bin: &Path, name: &str, package: &str) -> anyhow::Result<()> {
+    /// Adds the symbols of a program under the name of its build id, where debuggers look for them.
+    fn add_symbols(&self, bin: &Path, name: &str) -> anyhow::Result<()> {
         let program = bin.join(name);
         let notes = run::output(run::words("readelf --notes").arg(&program).env("LC_ALL", "C"))?;
         let id = notes.lines().find_map(|line| line.trim().strip_prefix("Build ID: ")?.split_at_checked(2));
         let (folder, file) = id.with_context(|| format!("{name} has no build id"))?;
         let symbols = self.place(SYMBOLS, &format!("usr/lib/debug/.build-id/{folder}/{file}.debug"))?;
         run::check(run::words("objcopy --only-keep-debug").arg(&program).arg(&symbols))?;
-        run::check(run::words("chmod a-x").arg(symbols))?;
+        run::check(run::words("chmod a-x").arg(symbols))
+    }
+
+    /// Adds the stripped program.
+    fn add_program(&self, bin: &Path, name: &str, package: &str) -> anyhow::Result<()> {
+        let program = bin.join(name);
         let stripped = self.place(package, &format!("usr/bin/{name}"))?;
         run::check(run::words("objcopy --strip-all --remove-section=.comment").arg(program).arg(stripped))
     }
@@ -236,8 +272,7 @@ impl Stage {
     }
 
     /// Adds the files that every package must have, and writes the package into `out`. Returns its path.
-    fn pack(&self, package: &str, out: &Path) -> anyhow::Result<PathBuf> {
-        eprintln!("compressing {package}");
+    fn pack(&self, package: &str, compression: &str, out: &Path) -> anyhow::Result<PathBuf> {
         let (root, docs) = (self.root(package), format!("usr/share/doc/{package}"));
         self.copy(&run::root()?.join("deploy/debian/copyright"), package, &format!("{docs}/copyright"))?;
         self.copy(&self.dir.join("debian/changelog"), package, &format!("{docs}/changelog.Debian"))?;
@@ -263,10 +298,10 @@ impl Stage {
         run::check(run::words("chmod --recursive u=rwX,go=rX").arg(&root))?;
         let architecture = run::output(&mut run::words("dpkg --print-architecture"))?;
         let path = out.join(format!("{package}_{VERSION}_{}.deb", architecture.trim()));
-        // The symbols are several times as large as the programs, and are rarely installed.
-        let compression = if package == SYMBOLS { "-Zgzip" } else { "-Zxz" };
         run::output(
-            run::words("dpkg-deb --root-owner-group -z1").args([compression, "--build"]).arg(root).arg(&path),
+            run::words(&format!("dpkg-deb --root-owner-group -z1 -Z{compression} --build"))
+                .arg(root)
+                .arg(&path),
         )?;
         Ok(path)
     }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 
-use crate::{ca, dev, init};
+use crate::{ca, dev, init, setup};
 
 /// The arguments of `cadoled`.
 #[derive(Debug, Parser)]
@@ -20,6 +20,9 @@ pub struct Arguments {
 pub enum Command {
     /// Set up this machine as part of a new cluster: certificates, configuration and services.
     Init(Box<init::Arguments>),
+    /// Prepare the disks of this machine, or set up an S3 gateway or the portal on it.
+    #[command(subcommand)]
+    Setup(setup::Command),
     /// Run a metadata server.
     Meta {
         /// Configuration file of the server.
@@ -69,6 +72,9 @@ pub enum ConfigCommand {
     Check {
         /// The configuration file.
         file: PathBuf,
+        /// Only warn of disks that are not mounted or have failed. A node starts without them.
+        #[arg(long)]
+        allow_missing_disks: bool,
     },
     /// Give the keys, data and disks of a daemon to its own user, and check the configuration as that user.
     Chown {

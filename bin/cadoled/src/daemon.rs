@@ -1,5 +1,6 @@
 //! Runs one daemon from its configuration until it stops.
 
+use std::io::{self, Write};
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,11 +16,14 @@ use env::Env;
 use os::disk::DeviceSources;
 use os::{Host, HostOptions};
 use proto::Identity;
+use rustix::fs::{StatVfsMountFlags, statvfs};
+use rustix::io::Errno;
 use tracing::{error, info, warn};
 
-use crate::config::{Config, Meta, Node};
+use crate::config::{Config, Disk, Meta, Node};
 use crate::monitoring::{ObservedMeta, ObservedNode};
 use crate::power;
+use crate::setup::disks::{BOOT_OPTIONS, Fstab};
 
 /// A clean stop may take this long. After that the process ends anyway.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -167,13 +171,73 @@ pub fn run_node(file: &Path) -> anyhow::Result<End> {
     })
 }
 
+/// Whether a check accepts disks that are not mounted or have failed. A large node seldom has all its disks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MissingDisks {
+    /// Such a disk fails the check.
+    Refused,
+    /// The check needs only one disk that works.
+    Allowed,
+}
+
+/// Like [`check`], and prints warnings to the standard error.
+///
+/// # Errors
+///
+/// The first problem found.
+pub fn check_aloud(file: &Path, missing: MissingDisks) -> anyhow::Result<String> {
+    let verdict = check(file, missing)?;
+    let Some(node) = Config::read(file)?.node else { return Ok(verdict) };
+    // A machine may have no such file.
+    let fstab = Fstab::read(Path::new("/")).ok();
+    for disk in &node.disks {
+        if let Some(problem) = why_missing(&node, disk) {
+            warn_user(&format!("disk {}: {} {problem}", disk.name, disk.path.display()));
+        }
+        if fstab.as_ref().is_some_and(|fstab| fstab.stops_boot_without(&disk.path)) {
+            warn_user(&format!(
+                "this machine does not boot if disk {} fails: add the options {BOOT_OPTIONS} to the line of {} in /etc/fstab",
+                disk.name,
+                disk.path.display()
+            ));
+        }
+    }
+    Ok(verdict)
+}
+
+/// Prints a warning to the standard error.
+pub(crate) fn warn_user(text: &str) {
+    // The command goes on without a reader.
+    let _ = writeln!(io::stderr(), "warning: {text}");
+}
+
+/// The reason why the node cannot use this disk now, whoever owns it.
+pub(crate) fn why_missing(node: &Node, disk: &Disk) -> Option<&'static str> {
+    if rustix::fs::stat(&disk.path).is_err_and(|error| error == Errno::IO) {
+        return Some("cannot be read, since its file system has failed: the kernel's log has the reason");
+    }
+    if !disk.path.is_dir() {
+        return Some("is not a directory: mount the disk, or correct its path");
+    }
+    // The directory under a missing mount may not be readable, and neither is a disk of another user.
+    if node.only_mounted && matches!(os::disk::is_mount_point(&disk.path), Ok(false)) {
+        return Some("is not a mount point: mount the disk, or set node.only_mounted = false for a trial");
+    }
+    match statvfs(&disk.path) {
+        Ok(found) if found.f_flag.contains(StatVfsMountFlags::RDONLY) => {
+            Some("cannot be written to, since it is mounted read-only: the kernel's log may have the reason")
+        }
+        _ => None,
+    }
+}
+
 /// Checks a configuration on its machine without starting the daemon: keys, values, certificates, address and
 /// directories.
 ///
 /// # Errors
 ///
 /// The first problem found.
-pub fn check(file: &Path) -> anyhow::Result<String> {
+pub fn check(file: &Path, missing: MissingDisks) -> anyhow::Result<String> {
     let config = Config::read(file)?;
     let credentials = config.tls.credentials()?;
     let (expected, what) = match (&config.meta, &config.node) {
@@ -188,11 +252,11 @@ pub fn check(file: &Path) -> anyhow::Result<String> {
             credentials.identity()
         );
     }
-    check_on_machine(&config).with_context(|| file.display().to_string())?;
+    check_on_machine(&config, missing).with_context(|| file.display().to_string())?;
     Ok(format!("{}: good for {what}, {expected}", file.display()))
 }
 
-fn check_on_machine(config: &Config) -> anyhow::Result<()> {
+fn check_on_machine(config: &Config, missing: MissingDisks) -> anyhow::Result<()> {
     check_log(&config.log)?;
     check_authority("network.authority", config.network.authority.as_deref(), &config.tls)?;
     if let Some(meta) = &config.meta {
@@ -207,7 +271,7 @@ fn check_on_machine(config: &Config) -> anyhow::Result<()> {
             "power.sysfs is {}, which is not a directory",
             sysfs.display()
         );
-        check_node(node)?;
+        check_node(node, missing)?;
     }
     Ok(())
 }
@@ -224,7 +288,7 @@ fn check_meta(meta: &Meta) -> anyhow::Result<()> {
     check_directory("meta.data", &meta.data)
 }
 
-fn check_node(node: &Node) -> anyhow::Result<()> {
+fn check_node(node: &Node, missing: MissingDisks) -> anyhow::Result<()> {
     node.advertise.iter().try_for_each(|address| check_peer("node.advertise", address))?;
     node.metas.iter().try_for_each(|address| check_peer("node.metas", address))?;
     check_directory("node.data", &node.data)?;
@@ -241,14 +305,19 @@ fn check_node(node: &Node) -> anyhow::Result<()> {
             .find_map(|there| Some(there.canonicalize().ok()?.join(path.strip_prefix(there).ok()?)))
     };
     let disks: Vec<Option<PathBuf>> = node.disks.iter().map(|disk| real(&disk.path)).collect();
+    let has_working_disk = node.disks.iter().any(|disk| why_missing(node, disk).is_none());
     for (disk, path) in node.disks.iter().zip(&disks) {
         let contains = |other: &Option<PathBuf>| {
             path.as_ref().zip(other.as_ref()).is_some_and(|(path, other)| other.starts_with(path))
         };
-        let problem = if !disk.path.is_dir() {
-            "is not a directory: mount the disk, or correct its path"
-        } else if node.only_mounted && !os::disk::is_mount_point(&disk.path)? {
-            "is not a mount point: mount the disk, or set node.only_mounted = false for a trial"
+        let problem = if let Some(problem) = why_missing(node, disk) {
+            if !has_working_disk {
+                problem
+            } else if missing == MissingDisks::Allowed {
+                continue;
+            } else {
+                &format!("{problem}. If the disk has failed, add --allow-missing-disks")
+            }
         } else if disk.capacity.is_some_and(|capacity| capacity.0 < 1 << 20) {
             "has a capacity below 1 MiB: write node.disk.capacity with a unit, such as \"8TB\""
         } else if disks.iter().filter(|other| contains(other)).count() > 1 {
@@ -282,7 +351,8 @@ mod tests {
                 "id = 1\nrack = 'r'\nlisten = 'a:1'\nmetas = ['a:2']\nonly_mounted = false\ndata = '{root}/{data}'\n\
                  disk = [{{ name = 'a', path = '{root}/a' }}, {{ name = 'b', path = '{root}/{second}' }}]"
             );
-            check_node(&toml::from_str(&text).expect("a node")).map_err(|error| error.to_string())
+            check_node(&toml::from_str(&text).expect("a node"), MissingDisks::Refused)
+                .map_err(|error| error.to_string())
         };
         assert_eq!(check("data", "ab"), Ok(()));
         assert!(!directory.path().join("data").exists());

@@ -8,8 +8,8 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use cadoled::arguments::{Arguments, Command, ConfigCommand};
-use cadoled::daemon::{End, check, run_meta, run_node};
-use cadoled::{ca, dev, init};
+use cadoled::daemon::{End, MissingDisks, check_aloud, run_meta, run_node};
+use cadoled::{ca, dev, init, setup};
 use clap::{CommandFactory, Parser};
 use proto::text::with_causes;
 
@@ -33,10 +33,14 @@ fn run(command: Command) -> anyhow::Result<End> {
         Command::Meta { config } => return run_meta(&config),
         Command::Node { config } => return run_node(&config),
         Command::Init(arguments) => init::run(&arguments)?,
+        Command::Setup(command) => setup::run(&command)?,
         Command::Join { config, token_file } => ca::join(&config, &token_file)?,
         Command::Dev(arguments) => dev::run(&arguments)?,
         Command::Ca(command) => ca::run(&command)?,
-        Command::Config(ConfigCommand::Check { file }) => check(&file)?,
+        Command::Config(ConfigCommand::Check { file, allow_missing_disks }) => check_aloud(
+            &file,
+            if allow_missing_disks { MissingDisks::Allowed } else { MissingDisks::Refused },
+        )?,
         Command::Config(ConfigCommand::Chown { file, root }) => init::users::run(&file, &root)?,
         Command::Completions { shell } => {
             let mut script = Vec::new();

@@ -38,6 +38,14 @@ impl SealedValues {
         })
     }
 
+    /// Whether the cluster shows no sign of a sealing key.
+    pub fn is_empty(&self) -> bool {
+        self.sealing.current == 0
+            && self.tenants.is_empty()
+            && self.access_keys.is_empty()
+            && self.gateways.is_empty()
+    }
+
     /// The gateways that have reported lately.
     pub fn running_gateways(&self) -> impl Iterator<Item = &GatewayKeys> {
         self.gateways.iter().filter(|gateway| gateway.heard_ms_ago <= KEY_REPORT_LIFE_MS)

@@ -8,9 +8,11 @@
 //! [`join`] or [`renew`] their certificate.
 
 mod enrol;
+mod self_signed;
 mod serve;
 
 pub use enrol::{Token, join, renew};
+pub use self_signed::SelfSigned;
 pub use serve::serve;
 
 use std::path::{Path, PathBuf};

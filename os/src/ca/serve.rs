@@ -122,6 +122,19 @@ impl Authority {
         })
     }
 
+    /// The serial number of the certificate for which the holder's latest token was used. `None` while it is unused. Blocks on
+    /// the disk.
+    pub fn redeemed(&self, identity: &Identity) -> Option<Serial> {
+        let stored = fs::read_to_string(self.token_path(identity)).ok()?;
+        let first_use = fs::read(self.path_of_use(&stored)).ok()?;
+        Some(Serial::new(first_use.get(..Serial::BYTES)?))
+    }
+
+    /// `stored` is the content of the token's file.
+    fn path_of_use(&self, stored: &str) -> PathBuf {
+        self.directory.join(TOKENS).join(format!("used-{:x}", fingerprint(stored)))
+    }
+
     fn token_path(&self, identity: &Identity) -> PathBuf {
         self.directory.join(TOKENS).join(identity.to_string().replace('/', "-"))
     }
@@ -141,7 +154,7 @@ impl Authority {
         }
         let key = SubjectPublicKeyInfo::from_der(&join.public_key)?;
         // Of two requests at once, only one creates the file. A repeated request gets a renewal of the first certificate.
-        let used = self.directory.join(TOKENS).join(format!("used-{:x}", fingerprint(&stored)));
+        let used = self.path_of_use(&stored);
         match write_new(&used, &[&new_serial(&identity).to_wire()[..], &join.public_key].concat(), KEY_MODE) {
             Err(AuthorityError::Exists { .. }) => {}
             written => written?,

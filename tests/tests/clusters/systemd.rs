@@ -55,7 +55,7 @@ fn the_units_are_valid() {
     }
 }
 
-/// The scripts of the units raise a limit but lower none, and keep a drill off the file system of the metadata.
+/// The scripts of the units raise a limit but lower none, and keep drills and backups off the file system of the metadata.
 #[test]
 fn the_scripts_of_the_units_work() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -72,6 +72,13 @@ fn the_scripts_of_the_units_work() {
     assert!(!left.exists());
     program::run(script("prepare-drill").args([directory.path(); 2]))
         .failed_with(&["mount another file system"]);
+
+    let prepare_backup =
+        |other: &Path| program::run(script("prepare-backup").args([directory.path(), other]));
+    assert_eq!(prepare_backup(Path::new("/proc")).ok().err, "");
+    prepare_backup(directory.path()).failed_with(&["mount another file system"]);
+    fs::write(directory.path().join("cadole-of-an-earlier-release.full"), "").expect("written");
+    assert!(prepare_backup(directory.path()).ok().err.starts_with("<4>"));
 }
 
 /// A machine of 0.2.0 keeps its shared user through the upgrade. After the steps of the manual, no daemon reaches the files of

@@ -1,15 +1,15 @@
 //! Everything that a machine needs to join a new cluster, as one argument.
 
-use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
+use std::{fmt, fs};
 
 use os::ca::Token;
 use proto::{Identity, InvalidInput, check_address};
 
 /// The DNS name or the IP address of a machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct HostName(String);
+pub(crate) struct HostName(String);
 
 impl FromStr for HostName {
     type Err = InvalidInput;
@@ -34,24 +34,42 @@ impl fmt::Display for HostName {
 }
 
 impl HostName {
-    fn ip(&self) -> Option<IpAddr> {
+    pub(crate) fn ip(&self) -> Option<IpAddr> {
         self.0.parse().ok()
     }
 
-    pub(super) fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         self.ip().is_some_and(|ip| ip.is_loopback())
     }
 
     /// The address at which other machines reach a port.
-    pub(super) fn at(&self, port: u16) -> String {
+    pub(crate) fn at(&self, port: u16) -> String {
         if self.0.contains(':') { format!("[{self}]:{port}") } else { format!("{self}:{port}") }
     }
 
     /// The address on which the machine listens. Debian resolves a machine's own name to loopback, so a name stands for all
     /// interfaces.
-    pub(super) fn listen(&self, port: u16) -> String {
-        if self.ip().is_some() { self.at(port) } else { format!("0.0.0.0:{port}") }
+    pub(crate) fn listen(&self, port: u16) -> String {
+        if self.ip().is_some() { self.at(port) } else { all_interfaces(port) }
     }
+}
+
+/// The address of all interfaces. It includes IPv6 only if other machines can reach this one that way, since a daemon with such an
+/// address does not start once IPv6 is switched off.
+pub(crate) fn all_interfaces(port: u16) -> String {
+    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
+    // With this setting, a socket of IPv6 would refuse IPv4.
+    let serves_both = read("/proc/sys/net/ipv6/bindv6only").trim() == "0";
+    if serves_both && has_global_address(&read("/proc/net/if_inet6")) {
+        format!("[::]:{port}")
+    } else {
+        format!("0.0.0.0:{port}")
+    }
+}
+
+/// Each line has an address, its interface, the length of its prefix, and its scope, which is 00 unless it is only local.
+fn has_global_address(addresses: &str) -> bool {
+    addresses.lines().any(|line| line.split_whitespace().nth(3) == Some("00"))
 }
 
 /// The roles of a machine in the cluster.
@@ -117,11 +135,18 @@ mod tests {
     #[test]
     fn hosts_parse() {
         let addresses = |text: &str| text.parse::<HostName>().map(|host| [host.at(1), host.listen(1)]).ok();
-        assert_eq!(addresses(" Meta-1.example.org").unwrap(), ["meta-1.example.org:1", "0.0.0.0:1"]);
+        assert_eq!(addresses(" Meta-1.example.org").unwrap(), ["meta-1.example.org:1", &all_interfaces(1)]);
         assert_eq!(addresses("[fd00::1]").unwrap(), ["[fd00::1]:1", "[fd00::1]:1"]);
         for wrong in ["", "a:7101", "10.0.0.1:7101", "0.0.0.0", "a+b", "a,b", "a\"b", "a b"] {
             assert_eq!(addresses(wrong), None, "{wrong}");
         }
+    }
+
+    #[test]
+    fn local_addresses_of_ipv6_do_not_count() {
+        let local = "00000000000000000000000000000001 01 80 10 80 lo\nfe800000000000000000000000000002 02 40 20 80 eth0\n";
+        assert!(!has_global_address(local));
+        assert!(has_global_address(&format!("{local}fd000000000000000000000000000002 02 40 00 80 eth0\n")));
     }
 
     /// An invitation reads back. One that is cut inside a token is refused.

@@ -4,24 +4,30 @@
 //! invitation for certificates, writes its [`files`], and starts its daemons. Each step leaves existing files alone, so an
 //! interrupted command can be run again.
 
-mod files;
+pub(crate) mod files;
 mod first;
-mod invitation;
+pub(crate) mod invitation;
+pub(crate) mod profile;
+pub(crate) mod prometheus;
+mod storage;
+pub(crate) mod systemd;
 pub mod users;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::process::Command;
 
 use anyhow::{Context, ensure};
 use clap::Args;
 use daemon::config::machine::check_listen;
 use os::CredentialPaths;
-use proto::{Label, OperatorName};
+use proto::OperatorName;
 
-use crate::daemon::check;
-use files::{Disk, Files, private_directory};
+use crate::daemon::{MissingDisks, check_aloud};
+use files::{Files, private_directory};
+pub(crate) use first::keep_token;
 use invitation::{HostName, Invitation, Machine};
+use storage::Storage;
+use systemd::systemctl;
 
 /// The arguments of `cadoled init`.
 #[derive(Debug, Args)]
@@ -45,32 +51,17 @@ pub struct Arguments {
     root: PathBuf,
 }
 
-/// The options of a machine with a storage node.
-#[derive(Debug, Args)]
-struct Storage {
-    /// The site of this machine's storage node.
-    #[arg(long, default_value = "site-1")]
-    site: Label,
-    /// The rack of this machine's storage node.
-    #[arg(long)]
-    rack: Option<Label>,
-    /// The mount points of its empty disks. The last part of a path names the disk's bay, unless it is given as NAME=PATH.
-    #[arg(long = "disk", value_name = "PATH", num_args = 1..)]
-    disks: Vec<Disk>,
-    /// Accept directories that are not mount points, for a trial.
-    #[arg(long)]
-    any_directory: bool,
-}
-
 /// The ports of a cluster that `cadoled init` makes.
-mod ports {
+pub(crate) mod ports {
     use proto::Identity;
 
     use super::HostName;
 
-    pub(super) const AUTHORITY: u16 = 7001;
+    pub(crate) const AUTHORITY: u16 = 7001;
     pub(super) const META: u16 = 7101;
     pub(super) const PAGE: u16 = 7180;
+    pub(crate) const GATEWAY_METRICS: u16 = 7390;
+    pub(crate) const PORTAL_API: u16 = 9100;
 
     /// The port of a daemon, and that of its metrics.
     pub(super) fn of(daemon: &Identity) -> (u16, u16) {
@@ -92,8 +83,8 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
     let Some(Invitation { machine, tokens }) = &arguments.token else {
         return runtime.block_on(first::run(arguments, &files));
     };
-    arguments.storage.check(machine, &files)?;
     check_listen(&machine.host.listen(0)).with_context(|| format!("this token is for {}", machine.host))?;
+    let storage = arguments.storage.check(machine, &files)?;
     for token in tokens {
         let directory = files.certs(&token.identity);
         private_directory(&directory)?;
@@ -111,7 +102,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
                 .context("`cadoled init` must still be running on the first machine")?;
         }
     }
-    files.configure(machine, &arguments.storage)?;
+    files.configure(machine, &storage.prepare()?)?;
     start(&files, machine)
 }
 
@@ -120,14 +111,11 @@ fn start(files: &Files, machine: &Machine) -> anyhow::Result<String> {
     let mut lines = Vec::new();
     for daemon in &machine.daemons {
         let (file, role) = files.config(daemon);
-        check(&file)?;
+        check_aloud(&file, MissingDisks::Allowed)?;
         if files.has_systemd() {
             let unit = format!("cadole-{role}.service");
-            let status = Command::new("systemctl")
-                .args(["--quiet", "enable", "--now", &unit])
-                .status()
-                .context("cannot run systemctl")?;
-            ensure!(status.success(), "{unit} did not start: see `journalctl --unit {unit}`");
+            systemctl(&["--quiet", "enable", "--now", &unit])
+                .with_context(|| format!("{unit} did not start: see `journalctl --unit {unit}`"))?;
             lines.push(format!("started {daemon} from {}", file.display()));
         } else {
             lines.push(format!("start {daemon} with: cadoled {role} --config {}", file.display()));
@@ -136,7 +124,8 @@ fn start(files: &Files, machine: &Machine) -> anyhow::Result<String> {
     Ok(lines.join("\n"))
 }
 
-fn say(text: &str) {
+/// Prints a line at once, since more work follows.
+pub(crate) fn say(text: &str) {
     // The command goes on without a reader.
     let _ = writeln!(io::stdout(), "{text}");
 }

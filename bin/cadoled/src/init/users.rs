@@ -15,8 +15,9 @@ use rustix::fs::{Mode, OFlags};
 use toml::Table;
 
 use super::files::{Files, private_directory};
+use super::systemd::systemctl;
 use crate::config::Config;
-use crate::daemon::check;
+use crate::daemon::{MissingDisks, check, warn_user, why_missing};
 
 /// The files that a configuration names.
 struct Daemon {
@@ -28,6 +29,8 @@ struct Daemon {
     secrets: Vec<PathBuf>,
     /// Its data and its disks.
     directories: Vec<PathBuf>,
+    /// The disks that are not mounted or have failed. They keep their owners.
+    missing_disks: Vec<PathBuf>,
 }
 
 impl Daemon {
@@ -48,14 +51,22 @@ impl Daemon {
             Some(file.parent()?.join(value?.as_str()?))
         };
         let paths = |keys: &[&str]| keys.iter().filter_map(path).collect();
+        let mut missing_disks = Vec::new();
         let (role, directories) = if table.contains_key("sealing_key") {
             ("s3", Vec::new())
         } else {
-            // A disk that is not mounted would keep its owner.
-            check(file)?;
+            check(file, MissingDisks::Allowed)?;
             match Config::read(file)?.node {
                 Some(node) => {
-                    ("node", node.disks.into_iter().map(|disk| disk.path).chain([node.data]).collect())
+                    let mut directories = Vec::new();
+                    for disk in &node.disks {
+                        match why_missing(&node, disk) {
+                            Some(_) => missing_disks.push(disk.path.clone()),
+                            None => directories.push(disk.path.clone()),
+                        }
+                    }
+                    directories.push(node.data);
+                    ("node", directories)
                 }
                 None => ("meta", paths(&["meta.data"])),
             }
@@ -67,7 +78,13 @@ impl Daemon {
             "monitor.page_certificate",
             "monitor.page_key",
         ]);
-        Ok(Self { role, credentials: paths(&["tls.certificate", "tls.key"]), secrets, directories })
+        Ok(Self {
+            role,
+            credentials: paths(&["tls.certificate", "tls.key"]),
+            secrets,
+            directories,
+            missing_disks,
+        })
     }
 
     /// The services that change their user together with the daemon.
@@ -90,11 +107,17 @@ pub fn run(file: &Path, root: &Path) -> anyhow::Result<String> {
         format!("{} does not belong to a user cadole-{role}: install the package, or its files for sysusers and tmpfiles", home.display())
     })?;
     hand_over(&files, &daemon)?;
+    for path in &daemon.missing_disks {
+        warn_user(&format!(
+            "no working disk is mounted at {}, so it keeps its owner: repeat this command when the disk is back",
+            path.display()
+        ));
+    }
     let program = std::env::current_exe()?;
     let (program, arguments) = if role == "s3" {
-        (program.with_file_name("cadole-s3"), ["--check", "--config"])
+        (program.with_file_name("cadole-s3"), &["--check", "--config"][..])
     } else {
-        (program, ["config", "check"])
+        (program, &["config", "check", "--allow-missing-disks"][..])
     };
     let checked = Command::new(&program).args(arguments).arg(&file).uid(user.uid).gid(user.gid).output();
     let checked = checked
@@ -107,9 +130,9 @@ pub fn run(file: &Path, root: &Path) -> anyhow::Result<String> {
     Ok(format!("the files of {} belong to the user cadole-{role}, who can use them", file.display()))
 }
 
-/// Hands over the files of a daemon that `cadoled init` has configured. A daemon without its own user, or with its key in the
-/// shared directory of 0.2.0, is left alone.
-pub(super) fn hand_over_new(files: &Files, file: &Path) -> anyhow::Result<()> {
+/// Hands over the files of a daemon that `cadoled init` or `cadoled setup` has configured. A daemon without its own user, or with
+/// its key in the shared directory of 0.2.0, is left alone.
+pub(crate) fn hand_over_new(files: &Files, file: &Path) -> anyhow::Result<()> {
     let daemon = Daemon::read(file)?;
     let home = files.etc.join(daemon.role);
     let is_separate =
@@ -176,25 +199,15 @@ fn cannot_give(path: &Path) -> String {
     format!("cannot change the owner of {}", path.display())
 }
 
-fn systemctl(arguments: &[&str]) -> anyhow::Result<String> {
-    let output = Command::new("systemctl").args(arguments).output().context("cannot run systemctl")?;
-    ensure!(
-        output.status.success(),
-        "systemctl has failed: {}",
-        String::from_utf8_lossy(&output.stderr).trim_end()
-    );
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
 /// The ids of a user and of its group.
 #[derive(Clone, Copy)]
-struct User {
+pub(crate) struct User {
     uid: u32,
     gid: u32,
 }
 
 impl User {
-    fn owning(path: &Path) -> io::Result<Self> {
+    pub(crate) fn owning(path: &Path) -> io::Result<Self> {
         fs::metadata(path).map(|file| Self { uid: file.uid(), gid: file.gid() })
     }
 
@@ -233,7 +246,7 @@ fn give_file(path: &Path, user: User) -> io::Result<()> {
 
 /// Creates the directory, or gives it away with the files of its former owner. The directory itself is last, so it shows that
 /// the work is done.
-fn give_directory(path: &Path, user: User) -> anyhow::Result<()> {
+pub(crate) fn give_directory(path: &Path, user: User) -> anyhow::Result<()> {
     private_directory(path)?;
     let former = User::owning(path)?.uid;
     if former == user.uid {

@@ -31,9 +31,11 @@ const CRATES: [&str; 18] = [
 ];
 const INVITATION: &str = "b+a+node/2,a:7001,0000000000000000000000000000000000000000000000000000000000000000,\
                           00000000000000000000000000000000";
+const GATEWAY_INVITATION: &str = "b+gateway/s3-b,a:7001,0000000000000000000000000000000000000000000000000000000000000000,\
+                                  00000000000000000000000000000000";
 const TIME: &str = "2026-12-24T17:00:00Z";
 /// Placeholders in messages and pages, each with a valid value.
-const PLACEHOLDERS: [(&str, &str); 24] = [
+const PLACEHOLDERS: [(&str, &str); 26] = [
     ("AGE", "14d"),
     ("PERIOD", "14d"),
     ("ROLE", "member"),
@@ -58,6 +60,8 @@ const PLACEHOLDERS: [(&str, &str); 24] = [
     ("{role}", "meta"),
     ("'{invitation}'", INVITATION),
     ("TOKEN", INVITATION),
+    ("'{host}+{token}'", GATEWAY_INVITATION),
+    ("GATEWAY-TOKEN", GATEWAY_INVITATION),
 ];
 
 /// Every invalid command of `text`, with the error.

@@ -140,8 +140,9 @@ fn steps(old: &wire::Disk, has_new: bool) -> String {
     lines.push(format!("  2. unmount and remove the disk {pull}"));
     if !has_new {
         lines.push(format!(
-            "  3. mount the new disk, empty, at the path of {name} in the node's configuration, and give it to the node's user \
-             (chown cadole-node: PATH): the running node takes it (a node older than 0.4.0 has to be stopped for steps 2 and 3)"
+            "  3. put the new disk in, and type on its machine: cadoled setup disks {name}=DEVICE; or mount it yourself, empty, \
+             at the path of {name}, and give it to the node's user: the running node takes it (a node older than 0.4.0 has \
+             to be stopped for steps 2 and 3)"
         ));
         lines.push("  4. the new disk registers and gets a new id; this command waits".to_owned());
     }
@@ -300,6 +301,6 @@ mod tests {
         assert!(text.contains("destroy its encryption key"), "{text}");
         assert!(text.contains("after step 1") && text.contains("path of bay-1"), "{text}");
         let text = steps(&disk(7, 3, "bay-1", down, Duty::Failed), true);
-        assert!(text.contains("or now, if") && !text.contains("3. mount"), "{text}");
+        assert!(text.contains("or now, if") && !text.contains("3. put"), "{text}");
     }
 }

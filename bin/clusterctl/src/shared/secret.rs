@@ -1,8 +1,10 @@
 //! Files with a new secret key.
 
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use env::Rng;
 use os::rng::OsRng;
 use proto::text::hex;
@@ -20,12 +22,15 @@ pub(crate) fn create(file: &Path) -> anyhow::Result<()> {
     write(file, &(hex(&random) + "\n"))
 }
 
-/// Writes a new file, which only its owner can read. The file and its name are durable when this returns.
+/// Writes a new file, which only its owner can read, and creates its directory. The file and its name are durable when this returns.
 ///
 /// # Errors
 ///
 /// As [`create`].
 pub(crate) fn write(file: &Path, text: &str) -> anyhow::Result<()> {
+    let directory = os::file::directory_of(file);
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+    created.with_context(|| format!("cannot create {}", directory.display()))?;
     ensure!(
         new_file::write_private(file, text.as_bytes())? == Finished::Done,
         "{} exists, and is not overwritten, because secrets may be encrypted with it",
