@@ -6,6 +6,7 @@
 mod chaos;
 mod deb;
 mod demo;
+mod machines;
 mod mutants;
 mod nightly;
 mod release;
@@ -55,7 +56,7 @@ enum Command {
     Api(test::api::Arguments),
     /// Check a change in minutes: format, clippy, and the quick tests of the changed crates and their dependents.
     Check(test::check::Arguments),
-    /// Run some tests, or without a filter all checks: format, Python, dependencies, clippy, API, tests, simulator, chaos.
+    /// Run some tests, or without a filter all checks: format, Python, dependencies, clippy, API, tests, simulator, chaos, machines.
     Test(test::Arguments),
     /// Run the slow tests as jobs of under ten minutes, beginning with those whose last pass is the oldest.
     Nightly(nightly::Arguments),
@@ -69,6 +70,8 @@ enum Command {
     },
     /// Plant bugs in a copy of `os` and of the gateway, and check that the chaos test finds them.
     ChaosPlants,
+    /// Install the packages on booted Debian machines by the manual, and run each unit under systemd. This needs root.
+    Machines(machines::Arguments),
     /// Plant small faults in a copy of the production code, and check whether the simulator notices them.
     Mutants(mutants::Arguments),
     /// Generate the Rust code of the messages after a change of `proto/schema`.
@@ -109,6 +112,7 @@ fn execute(command: Command) -> anyhow::Result<ExitCode> {
         // The parser would swallow a leading `--`.
         Command::Chaos { .. } => return chaos::run(&std::env::args_os().skip(2).collect::<Vec<_>>()),
         Command::ChaosPlants => chaos::plants()?,
+        Command::Machines(arguments) => machines::run(&arguments)?,
         Command::Mutants(arguments) => return mutants::run(&arguments),
         Command::Messages => run::cargo(&["run", "--package", "cadole-messages"], &[])?,
         Command::Bench(arguments) => benchdriver::run(&arguments)?,

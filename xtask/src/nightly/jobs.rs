@@ -11,7 +11,7 @@ use support::{rocksdb, run, tools};
 use super::fuzzers;
 use crate::release::folder;
 use crate::test::Selection;
-use crate::{chaos, deb};
+use crate::{chaos, deb, machines};
 
 /// Tests that run with more cases: the name, the number of such jobs, filters as for `cargo xtask test`, and variables.
 const MORE_CASES: [(&str, u32, &str, &str); 17] = [
@@ -130,6 +130,7 @@ fn listed() -> anyhow::Result<Vec<Job>> {
                 Job::new(format!("chaos-finds-{}", plant.name), move |seed| plant.prepare(seed))
             }),
         );
+        jobs.extend(on_machines());
     }
     let minutes = || CAMPAIGN_MINUTES.to_string();
     for name in numbered("simulator", 60 / CAMPAIGN_MINUTES) {
@@ -151,6 +152,21 @@ fn listed() -> anyhow::Result<Vec<Job>> {
         }));
     }
     Ok(jobs)
+}
+
+fn on_machines() -> Vec<Job> {
+    let mut jobs = Vec::new();
+    for scenario in machines::WITH_GUEST {
+        jobs.push(Job::new(format!("machines-{scenario}"), move |seed| {
+            let mut command = machines::alone(scenario)?;
+            command.env("CADOLE_TEST_SEED", seed);
+            Ok(command)
+        }));
+    }
+    for (plant, _) in machines::PLANTS {
+        jobs.push(Job::without_seed(format!("machines-find-{plant}"), move || machines::with_plant(plant)));
+    }
+    jobs
 }
 
 /// The chaos test leaves out the faults that it cannot make, and passes all the same.

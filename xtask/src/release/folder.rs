@@ -55,7 +55,7 @@ pub(super) fn write(programs: &Path, level: u32, folder: &Path) -> anyhow::Resul
 
 /// A command that runs its arguments in a network without a way out, where the fixed ports of a release are free. All its
 /// processes end with it.
-fn isolated() -> Command {
+pub(crate) fn isolated() -> Command {
     let mut unshare = run::words("unshare --net --mount --pid --fork --kill-child --mount-proc");
     if !geteuid().is_root() {
         unshare.arg("--map-root-user");

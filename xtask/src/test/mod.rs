@@ -75,7 +75,9 @@ fn everything(times: &mut Times, skipped: &mut Vec<String>) -> anyhow::Result<()
     let mut nextest = times.step("build tests, programs and services", || all.prepare(false))?;
     let examples = ["test", "--workspace", run::ANY_COMPILER, "--doc", "--quiet"];
     times.step("examples in the documentation", || run::cargo(&examples, &[]))?;
-    times.step("tests, simulator, chaos", || selection::run(&mut nextest, skipped))
+    times.step("tests, simulator, chaos", || selection::run(&mut nextest, skipped))?;
+    skipped.extend(times.step("booted machines", crate::machines::check)?);
+    Ok(())
 }
 
 fn report_skipped(lines: &[String]) {

@@ -76,6 +76,16 @@ pub const SYSTEMD: Need = Need {
     packages: &["systemd"],
 };
 
+/// For the tests on booted machines.
+pub const CONTAINERS: Need = Need {
+    what: "systemd-nspawn and mmdebstrap, which boot and install Debian",
+    present: || ["systemd-nspawn", "mmdebstrap", "python3"].into_iter().all(is_packaged),
+    packages: &["systemd-container", "mmdebstrap", "python3"],
+};
+/// For the tests with a kernel of their own.
+pub const QEMU: Need =
+    Need { what: "QEMU", present: || is_packaged("qemu-system-x86_64"), packages: &["qemu-system-x86"] };
+
 /// The further requirement of `cargo xtask deb`.
 const PACKAGING: Need = Need {
     what: "Debian's tools that build packages",
