@@ -29,6 +29,8 @@ class Guest(Machine):
         self.plugged = {"system": "system", **DISKS}
         self.plugs = 0
         self.install_system()
+        # A disk waits for the end of QEMU, which is registered later and so ends earlier.
+        rig.callback(self.close_disks)
         for serial in self.plugged:
             self.create_disk(serial)
         run("ip", "tuntap", "add", TAP, "mode", "tap")
@@ -56,7 +58,10 @@ class Guest(Machine):
         if not file.exists():
             run("truncate", "--size", "8G", file)
         self.disks[serial] = nbd.Disk(file)
-        self.rig.callback(self.disks[serial].close)
+
+    def close_disks(self):
+        for disk in self.disks.values():
+            disk.close()
 
     def drive(self, serial):
         return f"if=none,id=drive-{serial}-{self.plugs},format=raw,werror=report,rerror=report,file=nbd:unix:{self.disks[serial].address}"

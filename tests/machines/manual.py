@@ -12,21 +12,21 @@ class Section:
 
     def __init__(self, page, heading):
         self.name = f"{page}, {heading}"
-        found = re.search(rf"^#+ {re.escape(heading)}\n(.*?)(?=^##+ |\Z)", (PAGES / page).read_text(), re.M | re.S)
+        found = re.search(rf"^#+ {re.escape(heading)}\n(.*?)(?=^##+ |\Z)", (PAGES / page).read_text(), re.MULTILINE | re.DOTALL)
         assert found, f"the manual has no {self.name}"
         self.text = found[1]
 
     def blocks(self, language):
-        return [textwrap.dedent(block) for block in re.findall(rf"```{language}\n(.*?) *```", self.text, re.S)]
+        return [textwrap.dedent(block) for block in re.findall(rf"```{language}\n(.*?) *```", self.text, re.DOTALL)]
 
     def commands(self):
         """The lines behind a prompt, in their order and without their comments."""
         typed = "".join(self.blocks("console")).replace("\\\n", "")
-        return [" ".join(line.split(" #")[0].split()) for line in re.findall(r"^\$ (.*)", typed, re.M)]
+        return [" ".join(line.split(" #")[0].split()) for line in re.findall(r"^\$ (.*)", typed, re.MULTILINE)]
 
     def command(self, beginning):
         """The first command with this beginning, behind a prompt or within a sentence."""
-        in_sentences = re.findall(r"(?<!`)`([^`]+)`(?!`)", re.sub(r"```.*?```", "", self.text, flags=re.S))
+        in_sentences = re.findall(r"(?<!`)`([^`]+)`(?!`)", re.sub(r"```.*?```", "", self.text, flags=re.DOTALL))
         for command in self.commands() + in_sentences:
             if command.startswith(beginning):
                 return command

@@ -92,7 +92,9 @@ class Rig(contextlib.ExitStack):
     def save_journals(self):
         for machine in self.machines:
             with contextlib.suppress(OSError, AssertionError):
-                journal = Job(machine, "journalctl --no-pager --output short-monotonic | grep -v 'agent@\\|Reloading\\|cadole-smart'").result(30)[1]
+                journal = Job(
+                    machine, "journalctl --no-pager --output short-monotonic | grep -v 'agent@\\|Reloading\\|cadole-smart'"
+                ).result(30)[1]
                 (self.logs / f"{machine.name}.journal").write_text(journal)
                 print(f"--- the end of the journal of {machine.name}", *journal.splitlines()[-10:], sep="\n")
         print(f"--- {self.logs} has all commands with their output, and the journals", flush=True)
@@ -102,18 +104,18 @@ class LoopDevice(contextlib.AbstractContextManager):
     """A blank device on a sparse file. The kernel removes both with their last user, even if the test is killed."""
 
     def __init__(self, directory, size):
-        self.file = tempfile.NamedTemporaryFile(dir=directory, delete=False)
-        run("truncate", "--size", size, self.file.name)
-        self.path = run("losetup", "--find", "--show", self.file.name)
-        self.device = open(self.path, "rb")
+        self.file, name = tempfile.mkstemp(dir=directory)
+        run("truncate", "--size", size, name)
+        self.path = run("losetup", "--find", "--show", name)
+        self.device = os.open(self.path, os.O_RDONLY)
         run("losetup", "--detach", self.path)
-        os.unlink(self.file.name)
+        os.unlink(name)
 
     def __exit__(self, *_):
-        self.device.close()
-        self.file.close()
+        os.close(self.device)
+        os.close(self.file)
 
     def die(self):
         """Each later read and write fails."""
-        self.file.truncate(0)
+        os.ftruncate(self.file, 0)
         run("losetup", "--set-capacity", self.path)

@@ -68,8 +68,8 @@ def renew_certificates(cluster, roles=("meta", "node")):
     m1.run(f"systemd-run --unit authority --working-directory /etc/cadole {serve}")
     page = Section("certificates.md", "Renew a certificate")
     for role in roles:
-        issue = adapted(page.command("cadoled ca issue"), {"meta --id 1": f"{role} --id 2 --days 3", "certs": f"/root/{role}"})
-        m1.run(f"cd /etc/cadole; faketime -f -2d {issue}")
+        issue = adapted(page.command("cadoled ca issue"), {"meta --id 1": f"{role} --id 2 --days 200", "certs": f"/root/{role}"})
+        m1.run(f"cd /etc/cadole; faketime -f -101d {issue}")
         m1.copy_to(m2, f"/root/{role}", f"/root/{role}")
         m2.run(f"cp {role}/{role}-2.* /etc/cadole/{role}")
         m2.run(f"printf '\\n[network]\\nauthority = \"m1:7001\"\\n' >>/etc/cadole/{role}.toml")

@@ -51,7 +51,7 @@ def install_released(cluster):
             run_on_host("zstd", "--quiet", "--decompress", "--force", rig.released / f"{program.name}.zst", "-o", program)
             program.chmod(0o755)
         control = files / "DEBIAN/control"
-        control.write_text(re.sub(r"^Version: .*", "Version: 0-released", control.read_text(), flags=re.M))
+        control.write_text(re.sub(r"^Version: .*", "Version: 0-released", control.read_text(), flags=re.MULTILINE))
         run_on_host("dpkg-deb", "-Znone", "--build", files, old / package.name)
     for machine in cluster.machines:
         run_on_host("cp", "--recursive", old, rig.scratch / machine.name / "ssd")

@@ -17,8 +17,8 @@ pub(crate) fn systemctl(arguments: &[&str]) -> anyhow::Result<String> {
 /// The unit of one daemon.
 pub(crate) struct Unit {
     name: String,
-    /// This file exists from a change of the configuration until the restart. So a command that is interrupted between the two
-    /// restarts the daemon when it is repeated.
+    /// This file names the run of the daemon during which its configuration has changed. So a command that is interrupted before
+    /// the restart makes it when it is repeated, unless the operator has done so meanwhile.
     outdated: PathBuf,
 }
 
@@ -34,11 +34,20 @@ impl Unit {
 
     /// Makes the next [`start`](Self::start) restart a daemon that runs. It is called before the configuration changes.
     pub(crate) fn mark_outdated(&self) -> anyhow::Result<()> {
-        fs::write(&self.outdated, "").with_context(|| format!("cannot write {}", self.outdated.display()))
+        fs::write(&self.outdated, self.run_id()?)
+            .with_context(|| format!("cannot write {}", self.outdated.display()))
     }
 
     pub(crate) fn is_outdated(&self) -> bool {
-        self.outdated.exists()
+        match fs::read_to_string(&self.outdated) {
+            Ok(marked) => self.run_id().is_ok_and(|running| running == marked),
+            Err(_) => false,
+        }
+    }
+
+    /// systemd gives each start of a unit a new id.
+    fn run_id(&self) -> anyhow::Result<String> {
+        systemctl(&["show", "--value", "--property", "InvocationID", &self.name])
     }
 
     /// Enables the unit, and has it run with its present configuration. Returns false if it did so already.
@@ -50,9 +59,6 @@ impl Unit {
         }
         systemctl(&["restart", name])
             .with_context(|| format!("{name} did not start: see `journalctl --unit {name}`"))?;
-        if self.is_outdated() {
-            fs::remove_file(&self.outdated)?;
-        }
         Ok(true)
     }
 }
