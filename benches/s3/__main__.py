@@ -2,6 +2,8 @@
 
 In each round, the systems take turns with a new cluster. So only one system runs at a time, all rounds have the same conditions,
 and the disk holds the objects of only one turn.
+
+With --hard-disks, the objects lie on modelled hard disks, and the figure is the time for which these are busy.
 """
 
 import argparse
@@ -17,13 +19,14 @@ import time
 from pathlib import Path
 
 import counts
+import hard_disks
 import report
-from cases import CASES, SMALL, Loads, write_inputs
+from cases import CASES, ON_FULL_DISKS, ON_HARD_DISKS, ON_SSD, SMALL, Loads, write_inputs
 from client import Failure
 from processes import FAILURES, cpu_seconds, run
 from systems import HOST, SYSTEMS, Before, Cadole
 
-CLONE_NEWNET = 0x40000000
+CLONE_NEWNET, CLONE_NEWNS = 0x40000000, 0x20000
 BEGAN = time.monotonic()
 
 
@@ -42,7 +45,10 @@ class Meter:
         return {"seconds": time.monotonic(), "client_cpu_s": client, "server_cpu_s": sum(map(cpu_seconds, self.pids))}
 
     def __enter__(self):
-        os.sync()
+        if self.system.disks:
+            self.system.disks.begin()
+        else:
+            os.sync()
         if OPTIONS.beside:
             names = {"SYSTEM": self.system.home.name, "CASE": self.case, "PIDS": ",".join(map(str, self.pids))}
             self.beside = subprocess.Popen(f"exec {OPTIONS.beside}", shell=True, env=os.environ | names)
@@ -58,6 +64,9 @@ class Meter:
             self.result |= {name: value - self.before[name] for name, value in self.read().items()}
             self.result["memory_mib"] = self.system.memory_mib()
         finally:
+            if disks := self.system.disks:
+                self.result |= {"disks": disks.end(), "overhead": self.system.overhead}
+                self.result["busy_share"] = self.result["disks"]["busy_s"] * disks.slowdown / disks.count / self.result["seconds"]
             if self.counter:
                 self.counter.__exit__()
                 self.result["counts"] = counts.by_role(self.counter.counts)
@@ -75,28 +84,30 @@ def gap_on_failure(subject):
         say(RESULTS["gaps"][-1])
 
 
-def columns(system):
+def columns(system, wanted):
     for index, (title, bucket) in enumerate(system.buckets().items()):
-        cases = [case for case in OPTIONS.cases if case in (SMALL if index else system.cases or CASES)]
+        cases = wanted
+        if index:
+            cases = [case for case in wanted if (case not in ON_FULL_DISKS if system.disks else case in SMALL)]
         yield title, Loads(bucket, OPTIONS.seconds, system.home.with_name("files")), cases
 
 
-def set_up(system):
+def set_up(system, wanted):
     RESULTS["versions"][system.title] = system.run(system.version).splitlines()[0]
     system.create()
-    for _, loads, cases in columns(system):
+    for _, loads, cases in columns(system, wanted):
         system.retry(lambda: system.create_bucket(loads.bucket))
         system.retry(loads.warm_up)
         loads.prepare(cases)
 
 
-def start_copy(system):
+def start_copy(system, wanted):
     """A system that is slow to set up starts on a copy of the files of its first cluster."""
     name, scratch = system.home.name, system.home.parent
     if (scratch / f"{name}.new").exists():
         run(f"cp --archive --no-target-directory {name}.new {name}", scratch)
     else:
-        set_up(system)
+        set_up(system, wanted)
         system.stop()
         run(f"cp --archive {name} {name}.new", scratch)
     system.start()
@@ -110,17 +121,30 @@ def remove(directory):
     return subprocess.Popen("; ".join([*steps, "rm -rf files"]), shell=True, cwd=trash, stderr=subprocess.DEVNULL)
 
 
-def take_turn(system, figures, removal):
+def turns(system):
+    """The cases of each cluster that the system needs, with the capacity of its hard disks."""
+    cases = [case for case in OPTIONS.cases if case in (system.cases or CASES)]
+    yield [case for case in cases if case not in ON_FULL_DISKS], hard_disks.CAPACITY
+    yield [case for case in cases if case in ON_FULL_DISKS], hard_disks.SMALL_CAPACITY
+
+
+def disks_of(system, capacity):
+    if not OPTIONS.hard_disks:
+        return contextlib.nullcontext()
+    return hard_disks.HardDisks(OPTIONS.model, system.home.with_name("disks"), system.disk_count, capacity, OPTIONS.slowdown)
+
+
+def take_turn(system, wanted, capacity, figures, removal):
     """The `removal` of the last turn's files goes on while this system starts."""
     say(f"starting {system.title}")
-    with system:
-        (start_copy if system.start else set_up)(system)
+    with disks_of(system, capacity) as system.disks, system:
+        (start_copy if system.start and not system.disks else set_up)(system, wanted)
         removal.close()
         system.settle()
-        for title, loads, cases in columns(system):
+        for title, loads, cases in columns(system, wanted):
             system.retry(loads.warm_up)
             if title == system.title:
-                figures[title] = {"start": {"memory_mib": system.memory_mib()}}
+                figures.setdefault(title, {"start": {"memory_mib": system.memory_mib()}})
             for case in cases:
                 with gap_on_failure(f"{title}, {case}"):
                     CASES[case].load(loads, meter := Meter(system, case))
@@ -140,6 +164,7 @@ def measure_disk(scratch, rates):
 
 
 def compare(scratch):
+    run("mount --make-rprivate /", scratch)
     run("ip link set lo up", scratch)
     run(f"ip address add {HOST}/32 dev lo", scratch)
     write_inputs(scratch / "files", OPTIONS.cases)
@@ -151,10 +176,13 @@ def compare(scratch):
         figures, disk = {}, {}
         with contextlib.ExitStack() as removal:
             for system in systems:
-                with gap_on_failure(system.title):
-                    take_turn(system, figures, removal)
-                removal.enter_context(remove(system.home))
-        if not OPTIONS.no_fio:
+                for cases, capacity in turns(system):
+                    if cases:
+                        with gap_on_failure(system.title):
+                            take_turn(system, cases, capacity, figures, removal)
+                        system.home.mkdir(exist_ok=True)
+                        removal.enter_context(remove(system.home))
+        if not OPTIONS.no_fio and not OPTIONS.hard_disks:
             with gap_on_failure("fio"):
                 measure_disk(scratch, disk)
         RESULTS["rounds"].append({"systems": figures, "disk_mb_per_s": disk})
@@ -173,7 +201,7 @@ def options():
                 raise argparse.ArgumentTypeError(f"{unknown.pop()!r} is none of {', '.join(names)}")
             return [name for name in names if name in text.split(",")]
 
-        return {"type": parse, "default": list(names), "help": f"some of these, with commas between them: {', '.join(names)}"}
+        return {"type": parse, "help": f"some of these, with commas between them: {', '.join(names)}"}
 
     parser = argparse.ArgumentParser(prog="cargo xtask bench s3", description=__doc__)
     add = parser.add_argument
@@ -181,16 +209,27 @@ def options():
     add("--before", type=path, metavar="DIR", help="also measure the programs in this directory, and compare Cadole with them")
     add("--count", action="store_true", help="count allocations, system calls and wake-ups in each process, which spoils the times")
     add("--dir", type=path, required=True, help="a directory on the disk to measure; xtask uses .cadole/bench by default")
-    add("--out", type=path, default=".cadole/results", help="the directory for s3.json, s3.md and s3.svg (default: %(default)s)")
-    add("--only", metavar="SYSTEMS", **some_of(SYSTEMS))
+    add("--out", type=path, default=".cadole/results", help="the directory for the figures, the tables and the chart (default: %(default)s)")
+    add("--hard-disks", action="store_true", help="measure the busy time of modelled hard disks; this drops the caches of the whole machine")
+    add("--slowdown", type=float, default=3, help="the hard disks are this many times slower, so that the cores keep them busy (default: 3)")
+    add("--only", metavar="SYSTEMS", default=list(SYSTEMS), **some_of(SYSTEMS))
     add("--cases", **some_of(CASES))
-    add("--seconds", type=float, default=1.5, help="a case begins no request after this time (default: %(default)s)")
-    add("--rounds", type=int, default=5, help="the figures are medians of this many rounds (default: %(default)s)")
+    add("--seconds", type=float, help="a case begins no request after this time (default: 1.5, or 8 on hard disks)")
+    add("--rounds", type=int, help="the figures are medians of this many rounds (default: 5, or 1 on hard disks)")
     add("--no-fio", action="store_true", help="do not measure the disk")
     add("--beside", metavar="COMMAND", help="a profiler that runs during each case until SIGINT, and gets $SYSTEM, $CASE and $PIDS")
     add("--peers", type=path, default="/", help=argparse.SUPPRESS)
+    add("--model", type=path, help=argparse.SUPPRESS)
     add("--machine", default=f"{os.cpu_count()} cores", help=argparse.SUPPRESS)
+    if parser.parse_args().hard_disks:
+        parser.set_defaults(cases=ON_HARD_DISKS, seconds=8, rounds=1)
+    else:
+        parser.set_defaults(cases=ON_SSD, seconds=1.5, rounds=5)
     parsed = parser.parse_args()
+    if not parsed.hard_disks and set(parsed.cases) & set(ON_FULL_DISKS):
+        parser.error(f"the cases {' and '.join(ON_FULL_DISKS)} need --hard-disks")
+    if not 1 <= parsed.slowdown <= 20:
+        parser.error("--slowdown has to be from 1 to 20")
     if parsed.rounds < 1 or not 0 < parsed.seconds <= 600:
         parser.error("--rounds has to be at least 1, and --seconds between 0 and 600")
     return parsed
@@ -198,8 +237,10 @@ def options():
 
 OPTIONS = options()
 RESULTS = {"machine": OPTIONS.machine, "seconds": OPTIONS.seconds, "cases": OPTIONS.cases, "versions": {}, "gaps": [], "rounds": []}
-if ctypes.CDLL(None).unshare(CLONE_NEWNET):
-    sys.exit("cannot create a network namespace: run this as root")
+if OPTIONS.hard_disks:
+    RESULTS["slowdown"] = OPTIONS.slowdown
+if ctypes.CDLL(None).unshare(CLONE_NEWNET | CLONE_NEWNS):
+    sys.exit("cannot create namespaces: run this as root")
 signal.signal(signal.SIGTERM, signal.default_int_handler)
 for directory in OPTIONS.dir, OPTIONS.out:
     directory.mkdir(parents=True, exist_ok=True)

@@ -1,7 +1,7 @@
 """Ceph: one monitor, six OSDs and a gateway, with one pool for the code 4 + 2 and one for three copies.
 
-The cluster has its own configuration and listens on loopback, so no existing cluster is touched. It has Ceph's settings for SSDs,
-no manager, and neither authentication nor encryption between its daemons. All of this favours Ceph.
+The cluster has its own configuration and listens on loopback, so no existing cluster is touched. It has no manager, and neither
+authentication nor encryption between its daemons, which favours Ceph. An OSD with a hard disk has its database and its log on the SSD.
 
 `python3 ceph.py PEERS HOME` runs the cluster without a gateway until its input ends, for `cargo xtask bench cluster`. It prints one
 line of JSON with the daemons' process ids and the variables that Ceph's programs need.
@@ -49,12 +49,19 @@ paxos propose interval = 0.05
 osd crush chooseleaf type = 0
 osd pool default pg autoscale mode = off
 osd memory target = 1073741824
-osd op num shards = 8
+rgw frontends = beast endpoint={gateway} tcp_nodelay=1
+debug rgw = 0
+"""
+ON_SSD = """osd op num shards = 8
 osd op num threads per shard = 2
 bluestore block size = 17179869184
 bluestore debug enforce settings = ssd
-rgw frontends = beast endpoint={gateway} tcp_nodelay=1
-debug rgw = 0
+"""
+ON_HARD_DISK = """[osd.{osd}]
+bluestore block path = {device}
+bluestore block db path = {home}/osd.{osd}.db
+bluestore block db create = true
+bluestore block db size = 4294967296
 """
 
 
@@ -78,6 +85,10 @@ class Ceph(System):
         with socket.create_server(("127.0.0.1", 0)) as free:
             cluster, monitor = uuid.uuid4(), f"[v2:127.0.0.1:{free.getsockname()[1]}]"
         text = CONFIGURATION.format(cluster=cluster, monitor=monitor, home=self.home, libraries=self.libraries, gateway=self.address)
+        if self.disks:
+            text += "".join(ON_HARD_DISK.format(osd=osd, device=self.disks.device(), home=self.home) for osd in OSDS)
+        else:
+            text += ON_SSD
         (self.home / "ceph.conf").write_text(text)
         self.run(f"monmaptool --create --fsid {cluster} --enable-all-features --addv a {monitor} monmap")
         self.run("ceph-mon --mkfs -i a --monmap monmap")
@@ -123,6 +134,9 @@ class Ceph(System):
         self.retry(self.check_osds)
         self.spawn("radosgw -f")
         self.await_pools()
+
+    def reclaim(self, _):
+        self.run("radosgw-admin gc process --include-all")
 
     def buckets(self):
         return {title: Bucket(self.address, KEY, SECRET, pool) for title, pool in zip((self.title, "Ceph, 3 copies"), POOLS)}

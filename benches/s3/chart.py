@@ -3,7 +3,7 @@
 import html
 import math
 
-OURS, ENCRYPTED, BEFORE = "Cadole", "Cadole, encrypted", "Cadole, before"
+OURS, ENCRYPTED, WIDE, BEFORE = "Cadole", "Cadole, encrypted", "Cadole, 14 + 4", "Cadole, before"
 INK, GREY, BLUE, RED = "#1f2328", "#636c76", "#2f6fde", "#c4432b"
 # The marks differ in shape, too, for readers who cannot tell the colours apart.
 MARKS = {
@@ -59,10 +59,10 @@ def bar(row, y, scale):
     yield text(WIDTH - 94, y + 21, number(row.medians[OURS]), "end") + text(WIDTH - 88, y + 21, row.unit, fill=GREY, size=12)
 
 
-def draw(rows, conditions):
+def draw(rows, title, conditions):
     rows = [row for row in rows if row.ratio]
     most, bottom = max([1, *(row.ratio for row in rows)]), TOP + ROW * len(rows)
-    scale, height, title = (RIGHT - LEFT) / most, bottom + 40, "Speed through S3, as a multiple of the best peer's"
+    scale, height = (RIGHT - LEFT) / most, bottom + 40
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" viewBox="0 0 {WIDTH} {height}" font-family="Helvetica, Arial, sans-serif">',
         f'<title>{title}</title><rect width="{WIDTH}" height="{height}" rx="8" fill="#fff"/>',

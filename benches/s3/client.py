@@ -31,6 +31,7 @@ class Request:
     query: str = ""  # in the canonical form of Signature Version 4
     body: bytes = b""
     expected: object = None  # the `Content` that a get has to return; other replies are kept in `reply`
+    headers: str = ""  # further lines, which are not signed
     head: bytes = b""  # only if the request is signed ahead
     status: int = 0
     reply: bytes = b""
@@ -103,7 +104,7 @@ class Bucket:
             canonical, signature = f"{method}\n{path}\n{query}\n{signed}\n{SIGNED}\nUNSIGNED-PAYLOAD", begun.copy()
             signature.update(hashlib.sha256(canonical.encode()).hexdigest().encode())
             length = f"content-length: {len(request.body)}\r\n" if method == "PUT" else ""
-            return f"{method} {path}{query and '?'}{query} HTTP/1.1\r\n{length}{headers}{signature.hexdigest()}\r\n\r\n".encode()
+            return f"{method} {path}{query and '?'}{query} HTTP/1.1\r\n{length}{request.headers}{headers}{signature.hexdigest()}\r\n\r\n".encode()
 
         return sign
 

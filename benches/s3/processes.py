@@ -11,8 +11,10 @@ from pathlib import Path
 
 from client import Bucket, Failure
 
-FAILURES = Failure, OSError, ValueError, subprocess.TimeoutExpired
+FAILURES = Failure, OSError, ValueError, subprocess.SubprocessError
 WAIT_S_MAX = 90
+# Garage keeps a deleted block for ten minutes.
+RECLAIM_S_MAX = 1200
 SETTLE_S_MAX, SETTLED_CORES_MAX = 30, 0.1
 # Garage accepts only keys of this form.
 KEY, SECRET = "GK" + "be" * 12, "5e" * 32
@@ -39,9 +41,13 @@ class System:
 
     A subclass has `create`, which starts a new cluster, and the `address` of its gateway. If a new cluster and its first objects
     take long, it also has `start`, which starts a stopped cluster. It has `cases` if it takes part in only some of them.
+    `overhead` is the number of bytes that it stores for each byte of a large object.
+
+    With `disks`, the objects lie on these hard disks. Everything else stays in `home`, which stands for the SSDs.
     """
 
     variables, start, cases, stop_signal = {}, None, None, signal.SIGKILL
+    disks, disk_count, overhead = None, 6, 1.5
 
     def __init__(self, home, programs):
         self.home, self.programs, self.daemons = home, programs, []
@@ -81,6 +87,23 @@ class System:
             time.sleep(0.2)
         raise Failure(f"a daemon has ended: {(self.home / 'log').read_text()[-400:]}")
 
+    def drive(self, name):
+        """Creates a directory for objects."""
+        if self.disks:
+            self.disks.mount(self.home / name)
+        (self.home / name).mkdir(parents=True, exist_ok=True)
+
+    def reclaim(self, used_share):
+        """Frees the space of deleted objects, and waits until the hard disks are at most this full."""
+        deadline = time.monotonic() + RECLAIM_S_MAX
+        while self.used_share() > used_share:
+            if time.monotonic() > deadline:
+                raise Failure(f"the disks are still {self.used_share():.0%} full after the deletes")
+            time.sleep(1)
+
+    def used_share(self):
+        return self.disks.used_share()
+
     def await_port(self, port):
         self.retry(lambda: socket.create_connection(("127.0.0.1", port)).close())
 
@@ -111,6 +134,9 @@ class System:
 
     def evict(self):
         """Removes the system's files from the page cache. The daemons keep their own caches."""
+        if self.disks:
+            self.disks.evict()
+            return
         os.sync()
         for folder, _, names in os.walk(self.home):
             for name in names:

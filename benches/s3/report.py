@@ -8,7 +8,7 @@ from pathlib import Path
 import chart
 import counts
 from cases import CASES
-from chart import BEFORE, ENCRYPTED, OURS, number
+from chart import BEFORE, ENCRYPTED, OURS, WIDE, number
 
 
 def speed(case, result):
@@ -19,7 +19,35 @@ def cpu_s_per_gb(case, result):
     return result["server_cpu_s"] / (result["operations"] * CASES[case].size / 1e9)
 
 
+def disk_ms(_, result):
+    return result["disks"]["busy_s"] * 1e3 / result["operations"]
+
+
+def disk_speed(case, result):
+    """The speed for each second of one disk."""
+    return speed(case, result | {"seconds": result["disks"]["busy_s"]})
+
+
+def seeks(_, result):
+    return result["disks"]["seeks"] / result["operations"]
+
+
+def bytes_ms(case, result):
+    """The time that the disks need for the bytes alone, with the redundancy of a put."""
+    redundancy = result["overhead"] if case.startswith("put") or case == "restic" else 1
+    return CASES[case].size * redundancy / result["disks"]["bytes_per_s"] * 1e3
+
+
+def disk_summary(case, result):
+    disks, operations = result["disks"], result["operations"]
+    each = f"{number(disk_ms(case, result))} ms, {number(seeks(case, result))} seeks, {disks['flushes'] / operations:.2f} flushes"
+    each += f", {number(disks['read_bytes'] / operations / 1024)} KiB read, {number(disks['written_bytes'] / operations / 1024)} KiB written"
+    return f"{operations} operations, {result['errors']} errors, disks {result['busy_share']:.0%} busy; for each operation {each}"
+
+
 def summary(case, result):
+    if "disks" in result:
+        return disk_summary(case, result)
     servers, client = (number(result[f"{side}_cpu_s"] * 1e6 / result["operations"]) for side in ("server", "client"))
     rate = f"{number(speed(case, result))} {CASES[case].unit} for {result['seconds']:.1f} s"
     return f"{rate}, {result['errors']} errors; CPU-µs for each operation: servers {servers}, client {client}"
@@ -66,7 +94,7 @@ def counted(results):
 def rows(results, figure, cases, best=max):
     for case in cases:
         samples = [(system, figure(case, turn[case])) for system, turn in turns(results) if case in turn]
-        yield Row(CASES[case].title, CASES[case].unit if figure is speed else "", samples, best)
+        yield Row(CASES[case].title, CASES[case].unit if figure in (speed, disk_speed) else "", samples, best)
 
 
 def memory(results):
@@ -85,13 +113,34 @@ def table(title, figures):
     return markdown_table(lines)
 
 
+def disk_table(results):
+    """The disk time of all systems, beside that of Cadole's bytes alone."""
+    figures = list(rows(results, disk_ms, results["cases"], min))
+    systems = chart.systems_of(figures)
+    lines = [["disk time for each operation, ms", "bytes alone", *systems, f"best peer / {OURS}"], ["---"] + ["---:"] * (len(systems) + 2)]
+    for case, row in zip(results["cases"], figures):
+        ours = [turn[case] for _, turn in turns(results, OURS) if case in turn and CASES[case].size]
+        cells = [number(row.medians[system]) if system in row.medians else "–" for system in systems]
+        lines.append([row.title, number(bytes_ms(case, ours[0])) if ours else "–", *cells, f"{1 / row.ratio:.2f}" if row.ratio else "–"])
+    return markdown_table(lines)
+
+
+def disk_variant(results, variant):
+    for case in results["cases"]:
+        samples = [(system, disk_ms(case, turn[case])) for system, turn in turns(results, variant) + turns(results, OURS) if case in turn]
+        medians = Row("", "", samples).medians
+        if {variant, OURS} <= medians.keys():
+            yield f"{variant}, {CASES[case].title}: {number(medians[variant])} ms, or {medians[variant] / medians[OURS]:.2f} times as long."
+
+
 def markdown_table(lines):
     return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 
 
 def conditions(results):
     rounds = len(results["rounds"])
-    return f"{f'Medians of {rounds} rounds' if rounds > 1 else 'One round'} on {results['machine']}."
+    disks = "modelled hard disks, with " if results.get("slowdown") else ""
+    return f"{f'Medians of {rounds} rounds' if rounds > 1 else 'One round'} on {disks}{results['machine']}."
 
 
 def markdown(results):
@@ -99,15 +148,22 @@ def markdown(results):
     notes = [f"{system}: {version}" for system, version in results["versions"].items()]
     disk = Row("", "", [rate for each in results["rounds"] for rate in each["disk_mb_per_s"].items()])
     notes += [f"fio {direction}s {rate:.0f} MB/s." for direction, rate in disk.medians.items()]
-    notes += compared(results, "Encrypted", ENCRYPTED, OURS)
-    notes += compared(results, "Compared with the programs before", OURS, BEFORE)
-    for system, turn in turns(results) + turns(results, ENCRYPTED) + turns(results, BEFORE):
+    if results.get("slowdown"):
+        notes += [*disk_variant(results, WIDE), *disk_variant(results, BEFORE)]
+        tables = [disk_table(results), table("seeks for each operation", rows(results, seeks, cases, min))]
+    else:
+        notes += compared(results, "Encrypted", ENCRYPTED, OURS)
+        notes += compared(results, "Compared with the programs before", OURS, BEFORE)
+        tables = [
+            table("speed", rows(results, speed, cases)),
+            table("servers' CPU-s/GB", rows(results, cpu_s_per_gb, [case for case in cases if CASES[case].size], min)),
+        ]
+    for system, turn in [turn for each in results["rounds"] for turn in each["systems"].items()]:
         notes += [f"{system}, {case}: {each['errors']} failed requests are not counted." for case, each in turn.items() if each.get("errors")]
     notes += [f"No result for {gap}" for gap in results["gaps"]]
     parts = [
         conditions(results),
-        table("speed", rows(results, speed, cases)),
-        table("servers' CPU-s/GB", rows(results, cpu_s_per_gb, [case for case in cases if CASES[case].size], min)),
+        *tables,
         table("servers' anonymous memory, MiB", memory(results)),
         *counted(results),
         "\n".join(f"- {note}" for note in notes),
@@ -116,9 +172,13 @@ def markdown(results):
 
 
 def write(results, out):
-    (out / "s3.json").write_text(json.dumps(results, indent=1) + "\n")
-    (out / "s3.md").write_text(markdown(results) + "\n")
-    (out / "s3.svg").write_text(chart.draw(list(rows(results, speed, results["cases"])), conditions(results)))
+    if results.get("slowdown"):
+        name, figure, title = "hard-disks", disk_speed, "Speed for each modelled hard disk, as a multiple of the best peer's"
+    else:
+        name, figure, title = "s3", speed, "Speed through S3, as a multiple of the best peer's"
+    (out / f"{name}.json").write_text(json.dumps(results, indent=1) + "\n")
+    (out / f"{name}.md").write_text(markdown(results) + "\n")
+    (out / f"{name}.svg").write_text(chart.draw(list(rows(results, figure, results["cases"])), title, conditions(results)))
 
 
 if __name__ == "__main__":

@@ -7,12 +7,13 @@ import signal
 import uuid
 
 from ceph import Ceph
-from chart import BEFORE, ENCRYPTED
+from chart import BEFORE, ENCRYPTED, WIDE
 from client import REGION, Bucket, Failure
 from processes import KEY, SECRET, System
 
 # MinIO refuses loopback addresses in a container, so the loopback interface of the namespace has this one, too.
 HOST = "192.0.2.1"
+NODES = 6
 
 
 class Cadole(System):
@@ -20,10 +21,31 @@ class Cadole(System):
 
     title, version = "Cadole", "cadoled --version"
     stop_signal = signal.SIGTERM  # The supervisor has to stop its daemons.
+    code, nodes_per_rack = "--k 4 --m 2", 2
 
     def create(self):
-        self.spawn("cadoled dev --dir cluster --disks 1")
+        disks_per_node = self.disk_count // NODES
+        if self.disks:
+            for node, disk in itertools.product(range(1, NODES + 1), range(disks_per_node)):
+                self.drive(f"cluster/node-{node}/disk-{disk}")
+        self.spawn(f"cadoled dev --dir cluster --disks {disks_per_node} --racks {NODES // self.nodes_per_rack} --nodes-per-rack {self.nodes_per_rack}")
         self.retry(self.check_ready)
+
+    def clusterctl(self, line):
+        return json.loads(self.run(f"clusterctl --config cluster/clusterctl.toml --json {line}"))
+
+    def create_bucket(self, bucket):
+        """The profile has the settings that an operator gets on these disks."""
+        self.clusterctl(f"profile create bench {self.code}")
+        self.clusterctl(f"bucket create {bucket.name} --profile bench")
+
+    def reclaim(self, used_share):
+        self.clusterctl("tenant purge demo --yes")
+        super().reclaim(used_share)
+
+    def used_share(self):
+        disks = self.clusterctl("disk ls")
+        return sum(disk["used_bytes"] for disk in disks) / sum(disk["capacity_bytes"] for disk in disks)
 
     def check_ready(self):
         if "the cluster is ready" not in (self.home / "log").read_text():
@@ -35,7 +57,7 @@ class Cadole(System):
         super().settle()
 
     def check_scrubbed(self):
-        if json.loads(self.run("clusterctl --config cluster/clusterctl.toml --json status"))["not_known"]:
+        if self.clusterctl("status")["not_known"]:
             raise Failure("the first scrub has not ended")
 
     def buckets(self):
@@ -57,6 +79,13 @@ class Encrypted(Cadole):
         for name in "SSEAlgorithm", "ApplyServerSideEncryptionByDefault", "Rule", "ServerSideEncryptionConfiguration":
             setting = f"<{name}>{setting}</{name}>"
         bucket.call("PUT", query="encryption=", body=setting.encode())
+
+
+class Wide(Cadole):
+    """18 disks with the code 14 + 4, which the planner recommends for large clusters."""
+
+    title, cases = WIDE, ["put-1m", "get-1m", "put-16m", "get-16m"]
+    code, nodes_per_rack, disk_count, overhead = "--k 14 --m 4", 1, 18, 18 / 14
 
 
 class Before(Cadole):
@@ -82,6 +111,8 @@ class Minio(System):
         ports = range(9100, 9106)
         drives = " ".join(f"http://{HOST}:{port}{self.home}/drive-{port}" for port in ports)
         for port in ports:
+            self.drive(f"drive-{port}")
+        for port in ports:
             self.spawn(f"minio server --address {HOST}:{port} {drives}")
         candidates = itertools.cycle(ports)
         self.address = self.retry(lambda: self.with_all_drives(f"{HOST}:{next(candidates)}"))
@@ -102,43 +133,60 @@ class Minio(System):
 
 
 class Seaweed(System):
-    """A master, three volume servers with three copies, and a filer, whose database is neither replicated nor flushed."""
+    """A master, a volume server for each disk, three copies, and a filer, whose database is neither replicated nor flushed."""
 
-    title, version, address = "SeaweedFS", "weed version", "127.0.0.1:8333"
+    title, version, address, overhead = "SeaweedFS", "weed version", "127.0.0.1:8333", 3
 
     def create(self):
         user = {"name": "bench", "actions": ["Admin"], "credentials": [{"accessKey": KEY, "secretKey": SECRET}]}
         (self.home / "users.json").write_text(json.dumps({"identities": [user]}))
-        self.spawn("weed master -ip 127.0.0.1 -peers none -mdir master -defaultReplication 002 -volumeSizeLimitMB 4096")
+        volume_mib = min(4096, self.disks.capacity // 32 >> 20) if self.disks else 4096
+        self.spawn(f"weed master -ip 127.0.0.1 -peers none -mdir master -defaultReplication 002 -volumeSizeLimitMB {volume_mib}")
         self.await_port(19333)
         member = "-ip 127.0.0.1 -master 127.0.0.1:9333"
-        for port in range(8100, 8103):
-            (self.home / f"volumes-{port}").mkdir(exist_ok=True)
-            self.spawn(f"weed volume {member} -port {port} -dir volumes-{port} -max 32")
+        for port in range(8100, 8100 + (self.disk_count if self.disks else 3)):
+            self.drive(f"volumes-{port}")
+            (self.home / f"index-{port}").mkdir()
+            self.spawn(f"weed volume {member} -port {port} -dir volumes-{port} -dir.idx index-{port} -max 64")
         self.spawn(f"weed filer {member} -localSocket filer.sock -s3 -s3.localSocket s3.sock -s3.config users.json -s3.port.iceberg 0")
         self.await_port(8333)
         if '"fsync"' not in self.run("weed shell -master 127.0.0.1:9333", "fs.configure -locationPrefix /buckets/ -fsync -apply\n"):
             raise Failure("the filer did not turn fsync on")
 
+    def reclaim(self, used_share):
+        """The filer deletes chunks in the background, so one vacuum may not find them all."""
+
+        def vacuum():
+            self.run("weed shell -master 127.0.0.1:9333", "lock\nvolume.vacuum -garbageThreshold 0.05\nunlock\n")
+            if self.used_share() > used_share:
+                raise Failure(f"the disks are still {self.used_share():.0%} full after a vacuum")
+
+        self.retry(vacuum)
+
 
 class Garage(System):
-    """Three nodes with three copies."""
+    """A node for each disk, in three zones, with three copies."""
 
-    title, version, address = "Garage", "garage --version", "127.0.0.1:3900"
+    title, version, address, overhead = "Garage", "garage --version", "127.0.0.1:3900", 3
     variables = {"RUST_LOG": "warn"}
 
+    def nodes(self):
+        return range(self.disk_count if self.disks else 3)
+
     def create(self):
+        for node in self.nodes():
+            self.drive(f"data-{node}")
         self.configure(peers=[])
         self.start()
-        peers = [self.retry(lambda: self.run(f"garage -c {node}.toml node id --quiet")) for node in range(3)]
+        peers = [self.retry(lambda: self.run(f"garage -c {node}.toml node id --quiet")) for node in self.nodes()]
         self.configure(peers)
         lines = [f"node connect {peer}" for peer in peers[1:]]
-        lines += [f"layout assign --zone zone-{node} --capacity 100G {peer[:16]}" for node, peer in enumerate(peers)]
+        lines += [f"layout assign --zone zone-{node % 3} --capacity 100G {peer[:16]}" for node, peer in enumerate(peers)]
         for line in *lines, "layout apply --version 1", f"key import --yes {KEY} {SECRET}", f"key allow --create-bucket {KEY}":
             self.retry(lambda: self.run(f"garage -c 0.toml {line}"))
 
     def configure(self, peers):
-        for node in range(3):
+        for node in self.nodes():
             settings = {
                 "replication_factor": 3,
                 "compression_level": "none",
@@ -153,13 +201,23 @@ class Garage(System):
                 "s3_api.api_bind_addr": f"127.0.0.1:{3900 + node}",
                 "s3_api.s3_region": REGION,
             }
+            if self.disks:
+                settings["block_size"] = 10 << 20  # Its manual advises this for large files.
             (self.home / f"{node}.toml").write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
 
     def start(self):
         # The node that serves S3 comes last, so its first attempt to reach the others succeeds.
-        for node in 2, 1, 0:
+        for node in reversed(self.nodes()):
             self.spawn(f"garage -c {node}.toml server")
             self.await_port(3800 + node)
 
 
-SYSTEMS = {"cadole": Cadole, "cadole-encrypted": Encrypted, "minio": Minio, "seaweedfs": Seaweed, "garage": Garage, "ceph": Ceph}
+SYSTEMS = {
+    "cadole": Cadole,
+    "cadole-encrypted": Encrypted,
+    "cadole-wide": Wide,
+    "minio": Minio,
+    "seaweedfs": Seaweed,
+    "garage": Garage,
+    "ceph": Ceph,
+}

@@ -59,6 +59,9 @@ enum Command {
     ///
     /// Goals, as multiples of the best peer's rate: 4 at 4 KiB, 2 at 64 KiB, 1.4 for large puts with 0.7 of its CPU time, and 1.2
     /// for large gets. Encrypted objects of 4 MiB reach 0.85 of the rate of plain ones.
+    ///
+    /// Goals with --hard-disks: objects of 1 and 16 MiB take half of the best peer's disk time, and those of 16 MiB at most 1.5
+    /// times that of their bytes alone.
     #[command(disable_help_flag = true)]
     S3 {
         /// The options that `cargo xtask bench s3 --help` lists.

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use support::run::Profile;
 use support::{packages, run, tools};
 
 use super::machine;
@@ -21,6 +22,9 @@ pub(super) fn run(
             if let Err(error) = link(dir) {
                 eprintln!("the comparison will have gaps: {error:#}");
             }
+        }
+        if has("--hard-disks") {
+            script.arg("--model").arg(run::build(Profile::Dev, &["bench-disks"])?.join("bench-disks"));
         }
         if !has("--bin") {
             script.arg("--bin").arg(build()?);
