@@ -373,6 +373,10 @@ impl Cluster {
     /// Adds an empty disk to a machine, with the free space of the plan.
     pub(crate) fn insert_disk(&self, host: &Host, path: &str, capacity_bytes: u64) {
         let device = host.insert_disk(path, capacity_bytes);
+        // The log treats hard disks differently, so a share of the seeds with faults has the other kind.
+        if !self.plan.faults.is_empty() && self.plan.seed.is_multiple_of(3) {
+            device.make_solid();
+        }
         if let Some(node) = self.nodes().iter().find(|node| node.process.host().id() == host.id())
             && lock(&node.capacities).remove(path).is_some()
         {

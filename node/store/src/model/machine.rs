@@ -82,7 +82,11 @@ impl Machine {
     /// A machine with an empty disk, switched off.
     pub(super) fn new(world: &World, bug: Option<Bug>) -> Self {
         let host = world.add_host("a", "node/1".parse().unwrap());
-        host.insert_disk(PATH, SEGMENTS * SEGMENT_BYTES);
+        let disk = host.insert_disk(PATH, SEGMENTS * SEGMENT_BYTES);
+        // The writer treats hard disks differently. Some planted bugs show only with two batches under way.
+        if bug.is_some() || world.seed().is_multiple_of(2) {
+            disk.make_solid();
+        }
         Self {
             host,
             plant: Plant::new(bug, SUPERBLOCK.identity()),

@@ -28,6 +28,33 @@ fn writes_share_a_flush() {
     with(&disk, &kv, async |store| assert_eq!(store.report().await.shards, 20));
 }
 
+/// On a hard disk, most small writes overwrite zeros, so that their flush needs no journal. Large writes and a solid-state
+/// disk get no zeros.
+#[test]
+fn small_writes_follow_zeros() {
+    const KIB: u64 = 1024;
+    let written = |disk: &SimDisk, shard_bytes| {
+        with(disk, &kv(), async |store| {
+            settle().await;
+            let mut written = Vec::new();
+            for number in 0..6 {
+                let before = disk.device().counters().bytes_written;
+                put(&store, numbered(number), &content(number, shard_bytes)).await.unwrap();
+                written.push((disk.device().counters().bytes_written - before) / KIB);
+            }
+            disk.crash();
+            written
+        })
+    };
+    let rotating = disk();
+    assert_eq!(written(&rotating, 64), [72, 8, 8, 8, 8, 8]);
+    with(&rotating, &kv(), async |store| assert_eq!(store.report().await.shards, 6));
+    assert_eq!(written(&disk(), 16 << 10), [20; 6]);
+    let solid = disk();
+    solid.device().make_solid();
+    assert_eq!(written(&solid, 64), [8; 6]);
+}
+
 /// Each single write costs one flush. A new segment costs one more, for the seal that names it.
 #[test]
 fn a_write_costs_a_flush() {

@@ -1,9 +1,10 @@
 //! The writer of one disk: the only task that changes its log.
 //!
-//! All waiting requests are laid out at the end of the log as one batch, written, and flushed. Meanwhile the next
-//! batch is already on its way, unless it is small. A small batch waits for the one before it, so that more records
+//! All waiting requests are laid out at the end of the log as one batch, written, and flushed. On a solid-state disk, the next
+//! batch is already on its way meanwhile, unless it is small. Any other batch waits for the one before it, so that more records
 //! share a flush. The index learns of the batches in the order of the log. Only then are the requests answered.
 
+mod batching;
 mod packing;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -11,6 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use env::disk::Medium;
 use env::{AlignedBuf, Disk, DiskFile, Kv, Priority, StorageError, StorageErrorKind, Write};
 use futures_util::StreamExt;
 use futures_util::future::{join, join3, poll_immediate};
@@ -29,20 +31,16 @@ use super::scan::{Scan, read_header};
 use crate::StoreError;
 use crate::inner::{Claim, Inner};
 use crate::mark;
+use batching::Batching;
+pub(super) use batching::UNFLUSHED_BYTES_MAX;
 
 const PAGE: u64 = PAGE_BYTES as u64;
-/// A batch takes no more records once it has this many bytes.
-const BATCH_BYTES: u64 = 8 << 20;
 const BATCH_RECORDS: usize = 256;
 /// Records of at most `SMALL_BYTES` are combined into writes of at most `COMBINED_BYTES_MAX`.
 const SMALL_BYTES: usize = (64 << 10) + PAGE_BYTES;
 const COMBINED_BYTES_MAX: usize = 512 << 10;
 /// A batch with fewer bytes begins only when no other batch is under way.
 const ALONE_BYTES_MAX: u64 = 512 << 10;
-/// The most batches that are on their way to the disk at the same time.
-const BATCHES_MAX: usize = 2;
-/// The most bytes that are written and not flushed: all batches, each with one more record of the largest size.
-pub(super) const UNFLUSHED_BYTES_MAX: u64 = BATCHES_MAX as u64 * (BATCH_BYTES + (5 << 20));
 /// The index is flushed after this many segments, bytes or records of the log, whichever comes first.
 const CHECKPOINT_SEGMENTS: u64 = 8;
 const CHECKPOINT_BYTES: u64 = 64 << 20;
@@ -191,7 +189,10 @@ pub(super) struct Writer<D: Disk, K: Kv> {
     checkpoint: mpsc::Sender<()>,
     /// Bytes and records that the index has learned of since the last checkpoint.
     learned: (u64, u64),
+    batching: Batching,
     pub(super) tail: Tail,
+    /// The last segment has been written up to this offset at some time, if only with zeros.
+    written_to: u64,
     pub(super) victim: Option<Victim<D::File>>,
     /// Bytes that had been written to each segment when it was sealed, as far as this is known since the log was
     /// opened.
@@ -215,6 +216,8 @@ pub(super) async fn run<D: Disk, K: Kv>(
     let (begun, segments_begun) = mpsc::channel(1);
     let (ends, over) = oneshot::channel();
     begun.try_send(tail.segment).ok();
+    let is_rotating = inner.disk.hardware().await.device.is_some_and(|device| device.is_rotating);
+    let medium = if is_rotating { Medium::Rotating } else { Medium::Solid };
     let writer = Writer {
         inner: inner.clone(),
         requests,
@@ -222,6 +225,8 @@ pub(super) async fn run<D: Disk, K: Kv>(
         under_way: FuturesOrdered::new(),
         checkpoint,
         learned: (0, 0),
+        batching: Batching::of(medium, inner.segment_bytes),
+        written_to: batching::written_to(&tail, inner.segment_bytes),
         tail,
         victim: None,
         sealed: BTreeMap::new(),
@@ -315,7 +320,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
             Request::Compact(_) | Request::ConfirmEnd => 0,
         };
         let mut bytes: u64 = asked.iter().map(bytes_of).sum();
-        while bytes < BATCH_BYTES
+        while bytes < self.batching.bytes
             && asked.len() < BATCH_RECORDS
             && let Ok(request) = self.requests.try_recv()
         {
@@ -374,7 +379,14 @@ impl<D: Disk, K: Kv> Writer<D, K> {
             replies.extend(waiting);
         }
         let bytes = tail.end - self.tail.end;
-        let writes = joined(writes);
+        let mut writes = joined(writes);
+        if let Some(zeros) =
+            self.batching.zeros(&(self.tail.end..tail.end), self.written_to, inner.segment_bytes)
+        {
+            let buf = AlignedBuf::zeroed(usize::try_from(zeros.end - zeros.start).unwrap_or(PAGE_BYTES));
+            writes.push(Write { offset: zeros.start, buf });
+            self.written_to = zeros.end;
+        }
         self.submit(writes, priority, tail, Pending { effects, replies, bytes }).await;
     }
 
@@ -418,7 +430,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
             };
             Ended { result, position, pending }
         }));
-        while self.under_way.len() >= BATCHES_MAX
+        while self.under_way.len() >= self.batching.at_once
             && let Some(ended) = self.under_way.next().await
         {
             self.settle(ended);
@@ -505,6 +517,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         self.submit(writes, Priority::Client, tail, pending).await;
         self.settle_all().await;
         answer.await.map_err(|_| StoreError::closed())??;
+        self.written_to = batching::written_to(&self.tail, self.inner.segment_bytes);
         self.sealed.insert(before, place.offset.saturating_sub(PAGE));
         self.update_wasted_bytes();
         // One waiting message is enough.

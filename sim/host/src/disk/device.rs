@@ -111,6 +111,11 @@ impl DiskDevice {
         self.with(|state| state.speed = Some(speed));
     }
 
+    /// From now on, the disk says that it is a solid-state disk. Its times stay the same.
+    pub fn make_solid(&self) {
+        self.with(|state| state.is_solid = true);
+    }
+
     /// From now on, pages of zeros take no memory of the simulator. Writes take more of its time.
     pub fn make_sparse(&self) {
         self.with(|state| state.is_sparse = true);

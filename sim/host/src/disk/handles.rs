@@ -107,7 +107,8 @@ impl Disk for SimDisk {
 
     async fn hardware(&self) -> Hardware {
         let disk = self.0.device();
-        let device = wire::Device { name: disk.path().to_owned(), is_rotating: true, ..Default::default() };
+        let is_rotating = disk.with(|state| !state.is_solid);
+        let device = wire::Device { name: disk.path().to_owned(), is_rotating, ..Default::default() };
         let smart = wire::Smart { defects: Some(disk.with(|state| state.defects)), ..Default::default() };
         Hardware { device: Some(device), smart: Some(smart) }
     }

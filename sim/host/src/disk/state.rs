@@ -55,6 +55,8 @@ pub(super) struct State {
     pub(super) occupied_bytes: u64,
     pub(super) faults: DiskFaults,
     pub(super) speed: Option<DiskSpeed>,
+    /// The disk tells its owner that it does not rotate.
+    pub(super) is_solid: bool,
     pub(super) head: Head,
     /// Pages of zeros take no memory.
     pub(super) is_sparse: bool,

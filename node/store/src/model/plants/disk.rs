@@ -1,5 +1,6 @@
 //! The layer between the store and its disk.
 
+use env::disk::Hardware;
 use env::{AlignedBuf, Disk, DiskFile, FileName, Priority, Read, Space, StorageError, Write};
 use simhost::disk::{SimDisk, SimFile};
 
@@ -67,6 +68,10 @@ impl Disk for PlantedDisk {
         self.disk.space().await
     }
 
+    async fn hardware(&self) -> Hardware {
+        self.disk.hardware().await
+    }
+
     fn engine(&self) -> String {
         self.disk.engine()
     }
@@ -84,17 +89,21 @@ impl PlantedFile {
     }
 }
 
+fn is_blank(write: &Write) -> bool {
+    write.buf.as_capacity_slice()[..PAGE_BYTES].iter().all(|byte| *byte == 0)
+}
+
 impl DiskFile for PlantedFile {
     async fn write(&self, batch: Vec<Write>, priority: Priority) -> Result<(), StorageError> {
         if self.plant.has(Bug::FlushLate) {
             self.file.flush().await?;
         }
+        let (zeros, batch): (Vec<Write>, Vec<Write>) = batch.into_iter().partition(is_blank);
         // The batch is split even without a bug, so that the world is the same with a bug and without.
         let batch = self.plant.split(self.segment, batch);
         let wrote = self.plant.sort(self.segment, &batch);
-        let batch: Vec<Write> =
-            batch.into_iter().filter_map(|write| self.plant.rewritten(self.segment, write)).collect();
-        self.file.write(batch, priority).await?;
+        let rewritten = batch.into_iter().filter_map(|write| self.plant.rewritten(self.segment, write));
+        self.file.write(rewritten.chain(zeros).collect(), priority).await?;
         if let Some(wrote) = wrote {
             self.plant.memory().written.insert(self.segment, wrote);
         }
