@@ -1,4 +1,7 @@
 //! The recent latencies of shard reads, and the hedge delay: the time before other shards are asked.
+//!
+//! Busy hard disks are often slow, and each hedge makes them busier. So only a small share of the reads may hedge after the
+//! usual delay. The others wait several times as long, which still gets them past a disk that is dead.
 
 use std::time::Duration;
 
@@ -14,12 +17,20 @@ const HEDGE_MAX: Duration = Duration::from_secs(1);
 const HEDGE_ON_FULL_LINK_MAX: Duration = Duration::from_secs(5);
 /// The hedge delay as a multiple of the median latency.
 const HEDGE_MEDIANS: u32 = 3;
+/// This many shard reads earn one hedge.
+const READS_PER_HEDGE: u32 = 20;
+/// The most hedges that are saved up, as for the reads that are under way when a node stops.
+const SAVED_HEDGES_MAX: u32 = 16;
+/// A read without a hedge in its budget waits for this many hedge delays.
+pub(crate) const DELAYS_WITHOUT_BUDGET: u32 = 4;
 
 /// The latencies of the latest reads.
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
     recent: Vec<Duration>,
     next: usize,
+    /// The reads that are needed to pay for the past hedges.
+    owed_reads: u32,
 }
 
 impl Latencies {
@@ -31,6 +42,17 @@ impl Latencies {
             self.recent[self.next] = took;
         }
         self.next = (self.next + 1) % RECENT;
+        self.owed_reads = self.owed_reads.saturating_sub(1);
+    }
+
+    /// Takes a hedge from the budget, if it has one.
+    pub(crate) fn take_hedge(&mut self) -> bool {
+        let owed_reads = self.owed_reads + READS_PER_HEDGE;
+        if owed_reads > SAVED_HEDGES_MAX * READS_PER_HEDGE {
+            return false;
+        }
+        self.owed_reads = owed_reads;
+        true
     }
 
     /// How long to wait for a shard before other shards are asked as well: three times the median latency.
@@ -68,5 +90,20 @@ mod tests {
             latencies.add(Duration::from_secs(30));
         }
         assert_eq!(latencies.hedge_delay(false), HEDGE_MAX);
+    }
+
+    /// If all reads are slow, a twentieth of them hedge. A long calm saves no more than the first hedges.
+    #[test]
+    fn hedges_have_a_budget() {
+        let mut latencies = Latencies::default();
+        for _ in 0..1000 {
+            latencies.add(HEDGE_MIN);
+        }
+        let mut hedges = 0;
+        for _ in 0..1000 {
+            latencies.add(HEDGE_MAX);
+            hedges += u32::from(latencies.take_hedge());
+        }
+        assert_eq!(hedges, SAVED_HEDGES_MAX + 49);
     }
 }

@@ -19,6 +19,7 @@ use super::plan::PlannedExtent;
 use super::stripe::{Blocks, PlaceQuality, Step, StripeRead};
 use crate::error::{GetError, Reasons};
 use crate::group::SlotPlace;
+use crate::latency::DELAYS_WITHOUT_BUDGET;
 use crate::link::Direction;
 use crate::session::Session;
 
@@ -55,6 +56,15 @@ enum Event {
     Deadline,
 }
 
+/// The time at which the requests of a fetch count as slow.
+#[derive(Clone, Copy)]
+struct HedgeTime {
+    /// If the budget of hedges allows it.
+    soon: Monotonic,
+    /// In any case.
+    late: Monotonic,
+}
+
 impl<E: Env> Fetch<E> {
     /// Fetches the part, verifies it, and decodes it if necessary. Ends within the timeout, unless it waits for a link that
     /// moves other stripes.
@@ -80,14 +90,14 @@ impl<E: Env> Fetch<E> {
         let mut is_stale = false;
         let mut failed_temporarily = SlotMask::EMPTY;
         let mut calls = FuturesUnordered::new();
-        let mut hedge_at = deadline;
+        let mut hedge = HedgeTime { soon: deadline, late: deadline };
         loop {
             match read.step() {
                 Step::Ask(asks) => {
                     for (slot, blocks) in asks {
                         calls.push(self.ask(slot, blocks, deadline));
                     }
-                    hedge_at = self.next_hedge(is_link_full);
+                    hedge = self.next_hedge(is_link_full, deadline);
                 }
                 Step::Wait => {}
                 Step::Done => {
@@ -104,7 +114,7 @@ impl<E: Env> Fetch<E> {
                     return Fetched { result, is_stale, is_temporary };
                 }
             }
-            match next_event(clock, &mut calls, hedge_at, deadline).await {
+            match next_event(clock, &mut calls, hedge.soon, deadline).await {
                 Event::Answer((slot, blocks, Ok(verified))) => {
                     read.received(slot, blocks, verified.0.clone());
                     answers.push(verified);
@@ -117,9 +127,12 @@ impl<E: Env> Fetch<E> {
                     read.failed(slot);
                     reasons.push(format!("slot {slot} on disk {}: {error}", group.place(slot).disk));
                 }
+                Event::Hedge if hedge.soon < hedge.late && !self.session.latencies().take_hedge() => {
+                    hedge.soon = hedge.late;
+                }
                 Event::Hedge => {
                     read.hedge();
-                    hedge_at = self.next_hedge(is_link_full);
+                    hedge = self.next_hedge(is_link_full, deadline);
                 }
                 Event::Deadline => {
                     // All slots that have not answered by now are slow.
@@ -133,10 +146,12 @@ impl<E: Env> Fetch<E> {
         }
     }
 
-    /// The time at which the requests that are sent now count as slow.
-    fn next_hedge(&self, is_link_full: bool) -> Monotonic {
+    /// The time for the requests that are sent now. The budget never takes more than a third of the remaining time.
+    fn next_hedge(&self, is_link_full: bool, deadline: Monotonic) -> HedgeTime {
         let now = self.session.env.clock().now();
-        now.after(self.session.latencies().hedge_delay(is_link_full))
+        let delay = self.session.latencies().hedge_delay(is_link_full);
+        let longest = (delay * DELAYS_WITHOUT_BUDGET).min(deadline.since(now) / 3);
+        HedgeTime { soon: now.after(delay), late: now.after(longest.max(delay)) }
     }
 
     /// Tells the session which places were slow, so that the next stripes do not wait for them again.
