@@ -49,6 +49,9 @@ struct DemandOptions {
     /// Today's number of objects and older versions, such as 1e8.
     #[arg(long, value_name = "COUNT", value_parser = count)]
     objects: Option<u64>,
+    /// The mean size of an object, instead of --objects. For backups, that is the size of the program's blocks or packs.
+    #[arg(long, value_name = "SIZE", conflicts_with = "objects")]
+    object_size: Option<ByteSize>,
     /// The share of the objects with at most 4 KiB, which lie in the metadata. Default: 0.
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     tiny: Option<f64>,
@@ -229,7 +232,7 @@ impl Arguments {
     fn missing(&self) -> Vec<&'static str> {
         let options = [
             ("--data", self.demand.data.is_none()),
-            ("--objects", self.demand.objects.is_none()),
+            ("--objects", self.demand.objects.is_none() && self.demand.object_size.is_none()),
             ("--racks", self.hardware.racks.is_none()),
             ("--disk-size", self.hardware.disk.is_none()),
         ];
@@ -247,6 +250,9 @@ impl Arguments {
         }
         set(&mut wish.demand.objects, demand.objects);
         set(&mut wish.demand.inline_percent, demand.tiny);
+        if let Some(ByteSize(bytes)) = demand.object_size {
+            wish.demand.set_object_bytes(bytes);
+        }
         set(&mut wish.demand.growth_percent, demand.growth);
         set(&mut wish.demand.years, demand.years);
         set(&mut wish.demand.deleted_percent, demand.deleted);

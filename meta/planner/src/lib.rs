@@ -1,7 +1,7 @@
 //! The planner behind `clusterctl plan`: the hardware that each profile needs for a [`Wish`], and the safety that it gives.
 //!
 //! For each profile, the planner builds a cluster map, forms groups with the production placement, and asks [`placement::Layout`]
-//! for the room for data and for repairs. Only the time of a repair and the risks have models of their own. Everything here is
+//! for the room for data and for repairs. Only times and risks have models of their own. Everything here is
 //! a pure function. `docs/planning.md` describes the models and their limits.
 
 // Estimates need no more than the 53 bits of a float, and casts to integers saturate.
@@ -13,6 +13,7 @@ mod present;
 mod proposal;
 mod repair;
 pub mod report;
+mod restore;
 mod risk;
 mod shape;
 mod site;
@@ -25,6 +26,7 @@ pub use obstacle::Obstacle;
 pub use present::{Gain, Present};
 pub use proposal::Proposal;
 pub use repair::{Bottleneck, Repair};
+pub use restore::Restore;
 pub use risk::Risk;
 pub use shape::{profile_named, usual_profiles};
 pub use site::{Limit, Room, Site};

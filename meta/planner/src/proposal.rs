@@ -3,7 +3,7 @@
 use placement::Profile;
 use serde::Serialize;
 
-use crate::{Obstacle, Repair, Risk, Room, Site, Wish, YEAR_HOURS};
+use crate::{Obstacle, Repair, Restore, Risk, Room, Site, Wish, YEAR_HOURS};
 
 /// The index of a node takes this many bytes for each shard.
 const INDEX_BYTES: f64 = 150.0;
@@ -31,6 +31,8 @@ pub struct Proposal {
     pub disk_repair: Repair,
     /// The repair of a dead node. `None` if it has to wait for a new node.
     pub node_repair: Option<Repair>,
+    /// The restore of all data by its clients.
+    pub restore: Restore,
     /// The risks of the main site.
     pub risk: Risk,
     /// The energy of the storage nodes.
@@ -75,6 +77,7 @@ impl Proposal {
             disks_tolerated: profile.losses_max() as u64,
             disk_repair,
             node_repair: site.node_repair(),
+            restore: site.restore(),
             risk: site.risk(disk_repair.seconds),
             kwh_per_year,
             purchase_price: costs

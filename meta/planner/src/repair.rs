@@ -10,8 +10,8 @@ use crate::Site;
 
 /// The share of the disks' time that a repair gets. Clients take some, and donors are never evenly busy.
 const DISK_SHARE: f64 = 0.62;
-/// The share of the network that a repair gets.
-const NETWORK_SHARE: f64 = 0.8;
+/// The share of the network that a repair or a restore gets.
+pub(crate) const NETWORK_SHARE: f64 = 0.8;
 /// The share of a run's further shards that do not follow the previous one on their donor.
 const APART_SHARE: f64 = 0.5;
 /// The write, the flush and the read-back of a run.
@@ -28,16 +28,29 @@ pub struct Repair {
     pub bottleneck: Bottleneck,
 }
 
-/// The resources that a repair uses.
+/// The resources that a repair or a restore uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Bottleneck {
     /// The seeks and transfers of the disks.
     Disks,
-    /// The ports of the nodes that reconstruct.
+    /// The ports of the nodes.
     Ports,
     /// The uplinks of their racks.
     Uplinks,
+}
+
+impl Bottleneck {
+    /// The lowest of the rates that the three resources allow.
+    pub(crate) fn of(of_disks: f64, of_ports: f64, of_uplinks: f64) -> (f64, Self) {
+        if of_disks <= of_ports.min(of_uplinks) {
+            (of_disks, Self::Disks)
+        } else if of_ports <= of_uplinks {
+            (of_ports, Self::Ports)
+        } else {
+            (of_uplinks, Self::Uplinks)
+        }
+    }
 }
 
 impl Site<'_> {
@@ -66,11 +79,8 @@ impl Site<'_> {
             |links: f64, gbit_per_s: f64| NETWORK_SHARE * links * gbit_per_s * 1e9 / 8.0 / profile.k() as f64;
         let of_ports = of_links(f64::from(self.nodes) * target_share - lost_nodes, hardware.port_gbit_per_s);
         let of_uplinks = of_links(racks * target_share, hardware.uplink_gbit_per_s) / (1.0 - 1.0 / racks);
-        let (rate, bottleneck) = match self.rate_of_disks(disks - lost_disks, targets) {
-            of_disks if of_disks <= of_ports.min(of_uplinks) => (of_disks, Bottleneck::Disks),
-            _ if of_ports <= of_uplinks => (of_ports, Bottleneck::Ports),
-            _ => (of_uplinks, Bottleneck::Uplinks),
-        };
+        let of_disks = self.rate_of_disks(disks - lost_disks, targets);
+        let (rate, bottleneck) = Bottleneck::of(of_disks, of_ports, of_uplinks);
         let meta::Detection { down_after, out_after, .. } = meta::Detection::default();
         let seconds =
             (down_after + out_after).as_secs_f64() + self.used_bytes() as f64 * lost_disks / disks / rate;

@@ -50,6 +50,26 @@ fn the_report_explains_the_racks() {
     assert!(reserve.abs_diff(four - three) <= 6, "{three} and {four} disks: {of_four:?}");
 }
 
+/// A wide code takes a seek for each of its shards, which the report names as its price. Large objects hide that.
+#[test]
+fn small_objects_restore_slowly_under_a_wide_code() {
+    let mut wish = Wish::new(500 * TB, 1, 6, 20 * TB);
+    wish.demand.set_object_bytes(1 << 20);
+    let [narrow, wide] = ["rs-4-2", "rs-14-4"].map(|name| propose(&wish, name));
+    for (proposal, disk_ms) in [(&narrow, 4.0 * 8.0 + 5.24), (&wide, 14.0 * 8.0 + 5.24)] {
+        let expected = proposal.disks as f64 * f64::from(1 << 20) / disk_ms * 1e3;
+        assert!((proposal.restore.bytes_per_s as f64 / expected - 1.0).abs() < 0.01, "{proposal:?}");
+        assert_eq!(proposal.restore.bottleneck, Bottleneck::Disks);
+    }
+    let warns = |wish: &Wish| {
+        let report = report::Report::new(&compare(wish, &["rs-8-4", "rs-14-4"]), Language::English);
+        report.notes.iter().any(|note| note.contains("a restore of all data takes"))
+    };
+    assert!(warns(&wish));
+    wish.demand.set_object_bytes(1 << 30);
+    assert!(!warns(&wish));
+}
+
 /// A proposal holds the data, and no site with fewer disks does.
 #[test]
 fn proposals_are_the_smallest_that_fit() {

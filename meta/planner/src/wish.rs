@@ -150,8 +150,8 @@ impl Wish {
             (demand.inline_percent < 100.0, "--tiny must be less than 100 %"),
             (
                 demand.object_bytes() > INLINE_BYTES_MAX as f64,
-                "the mean object would have at most 4 KiB, and such objects take no disk: give --data a unit, as in 1.8PB, \
-                 or give their share with --tiny",
+                "the mean object would have at most 4 KiB, and such objects take no disk: give --data and --object-size a unit, as \
+                 in 1.8PB, or give their share with --tiny",
             ),
             (
                 demand.object_bytes() <= OBJECT_BYTES_MAX as f64,
@@ -191,6 +191,12 @@ impl Demand {
     pub fn scale_to(&mut self, bytes: u64) {
         self.objects = (self.objects as f64 * bytes as f64 / self.bytes.max(1) as f64).ceil() as u64;
         self.bytes = bytes;
+    }
+
+    /// Gives the objects this mean size, without those that `inline_percent` counts, and keeps today's bytes.
+    pub fn set_object_bytes(&mut self, object_bytes: u64) {
+        let others = self.bytes as f64 / object_bytes.max(1) as f64;
+        self.objects = (others / (1.0 - self.inline_percent / 100.0)).ceil() as u64;
     }
 
     /// The bytes of the tenants after the growth.

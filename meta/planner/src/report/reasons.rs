@@ -4,7 +4,7 @@ use monitor::page::Language;
 use placement::{FailureDomain, Profile};
 
 use super::sentences::purchase;
-use crate::comparison::Candidate;
+use crate::comparison::{Candidate, possible};
 use crate::site::domains_needed;
 use crate::{Comparison, Limit, Proposal};
 
@@ -16,6 +16,7 @@ pub(super) fn all(comparison: &Comparison, language: Language) -> Vec<String> {
         rack_reserve(comparison, &candidate.profile, proposal, language),
         unrepaired_rack(comparison, &candidate.profile, proposal, language),
         unrepaired_node(proposal, language),
+        slow_restore(comparison, &candidate.profile, proposal, language),
     ];
     reasons.into_iter().flatten().collect()
 }
@@ -101,4 +102,27 @@ fn unrepaired_node(proposal: &Proposal, language: Language) -> Option<String> {
         "Un serveur en panne ne peut pas être réparé sur les autres, faute de place autorisée\u{a0}: prévoyez un serveur de rechange.",
     );
     Some(text.to_owned())
+}
+
+/// The recommendation does not count speed, and a wide code cuts even a small object into many shards.
+fn slow_restore(
+    comparison: &Comparison,
+    profile: &Profile,
+    proposal: &Proposal,
+    language: Language,
+) -> Option<String> {
+    let safe =
+        possible(&comparison.candidates).filter(|(_, other)| other.risk.total() <= comparison.wish.risk_max);
+    let (fastest, of_fastest) = safe.max_by_key(|(_, other)| other.restore.bytes_per_s)?;
+    if of_fastest.restore.bytes_per_s * 2 < proposal.restore.bytes_per_s * 3 {
+        return None;
+    }
+    let [name, other] = [profile.name(), fastest.profile.name()];
+    let [slow, fast] = [proposal, of_fastest].map(|proposal| language.duration(proposal.restore.seconds));
+    let size = language.size(comparison.wish.demand.object_bytes() as u64);
+    let disks = language.count(of_fastest.disks, "disk", "disque");
+    Some(language.pick(
+        format!("With objects of {size}, a restore of all data takes {slow} under {name}, and {fast} under {other}, which needs {disks}. Larger objects restore faster."),
+        format!("Avec des objets de {size}, une restauration complète prend {slow} avec {name}, et {fast} avec {other}, qui demande {disks}. Des objets plus grands se restaurent plus vite."),
+    ))
 }

@@ -4,7 +4,7 @@ use monitor::page::Language;
 
 use super::odds;
 use crate::comparison::possible;
-use crate::{Bottleneck, Comparison, Gain, Limit, Proposal};
+use crate::{Bottleneck, Comparison, Gain, Limit, Proposal, Restore};
 
 /// A label, and the figure of one profile.
 type Cell = (&'static str, Option<String>);
@@ -15,6 +15,7 @@ pub(super) fn all(comparison: &Comparison, language: Language) -> Vec<(&'static 
         [
             hardware(proposal, disk_bytes, language),
             safety(proposal, language),
+            restore(proposal, language),
             costs(proposal, language),
             gain(candidate.gain, language),
         ]
@@ -67,11 +68,7 @@ fn safety(proposal: &Proposal, language: Language) -> Vec<Cell> {
     let bare = risk
         .disks_after_rack
         .map_or(lost.to_owned(), |_| format!("{:.0}\u{a0}%", risk.bare_percent_after_rack.ceil()));
-    let bottleneck = match node_repair.unwrap_or(*disk_repair).bottleneck {
-        Bottleneck::Disks => language.pick("disks", "disques"),
-        Bottleneck::Ports => language.pick("ports", "ports réseau"),
-        Bottleneck::Uplinks => language.pick("uplinks", "liens des baies"),
-    };
+    let bottleneck = resource(node_repair.unwrap_or(*disk_repair).bottleneck, language);
     let cells = [
         (
             language.pick("tolerates", "tolère la perte de"),
@@ -93,6 +90,30 @@ fn safety(proposal: &Proposal, language: Language) -> Vec<Cell> {
         (
             language.pick("from dead disks alone", "par les seules pannes de disques"),
             odds(language, risk.of_disks),
+        ),
+    ];
+    cells.into_iter().map(|(label, text)| (label, Some(text))).collect()
+}
+
+fn resource(bottleneck: Bottleneck, language: Language) -> &'static str {
+    match bottleneck {
+        Bottleneck::Disks => language.pick("disks", "disques"),
+        Bottleneck::Ports => language.pick("ports", "ports réseau"),
+        Bottleneck::Uplinks => language.pick("uplinks", "liens des baies"),
+    }
+}
+
+fn restore(proposal: &Proposal, language: Language) -> Vec<Cell> {
+    let Restore { seconds, bytes_per_s, bottleneck } = proposal.restore;
+    let cells = [
+        (
+            language.pick("rate of a restore", "débit d’une restauration"),
+            format!("{}/s", language.size(bytes_per_s)),
+        ),
+        (language.pick("restore of all data", "restauration complète"), language.duration(seconds)),
+        (
+            language.pick("restore limited by", "restauration limitée par"),
+            resource(bottleneck, language).to_owned(),
         ),
     ];
     cells.into_iter().map(|(label, text)| (label, Some(text))).collect()
