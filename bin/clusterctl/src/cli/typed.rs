@@ -35,7 +35,7 @@ const GATEWAY_INVITATION: &str = "b+gateway/s3-b,a:7001,000000000000000000000000
                                   00000000000000000000000000000000";
 const TIME: &str = "2026-12-24T17:00:00Z";
 /// Placeholders in messages and pages, each with a valid value.
-const PLACEHOLDERS: [(&str, &str); 26] = [
+const PLACEHOLDERS: [(&str, &str); 27] = [
     ("AGE", "14d"),
     ("PERIOD", "14d"),
     ("ROLE", "member"),
@@ -58,6 +58,7 @@ const PLACEHOLDERS: [(&str, &str); 26] = [
     ("BUCKET/KEY", "files/key"),
     ("ID=HOST:PORT", "1=10.0.0.1:7101"),
     ("{role}", "meta"),
+    ("{url}", "https://portal.example.org"),
     ("'{invitation}'", INVITATION),
     ("TOKEN", INVITATION),
     ("'{host}+{token}'", GATEWAY_INVITATION),

@@ -40,7 +40,7 @@ const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// The time limit of the whole exchange, in which the gateway also checks and writes its files.
 const TIMEOUT: Duration = Duration::from_mins(1);
 const ADVICE: &str =
-    "`cadoled setup gateway --invite` must still be running, with its port 7001 open for TCP and UDP";
+    "`cadoled setup gateway --invite HOST` must still be running, with its port 7001 open for TCP and UDP";
 
 /// `HOST+TOKEN`, where the host is that of the gateway.
 #[derive(Clone)]
@@ -65,7 +65,7 @@ impl FromStr for Invitation {
                 Ok(Self { host, token })
             }
             _ => Err(InvalidInput::new(
-                "this is not the whole token of a gateway: copy the line that `cadoled setup gateway --invite` has printed",
+                "this is not the whole token of a gateway: copy the line that `cadoled setup gateway --invite HOST` has printed",
             )),
         }
     }

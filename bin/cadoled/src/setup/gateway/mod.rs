@@ -120,7 +120,7 @@ async fn create(arguments: &Arguments, files: &Files, config: &mut Document) -> 
         return handover::accept(invitation, &directory, store).await;
     }
     let host = arguments.host.as_ref().context(
-        "this machine has no gateway yet: add --host with its name, or the --token that `cadoled setup gateway --invite` \
+        "this machine has no gateway yet: add --host with its name, or the --token that `cadoled setup gateway --invite HOST` \
          prints on the machine with the certificate authority",
     )?;
     let mut operator = Operator::connect(arguments, files).await?;
