@@ -21,7 +21,7 @@ class Cadole(System):
 
     title, version = "Cadole", "cadoled --version"
     stop_signal = signal.SIGTERM  # The supervisor has to stop its daemons.
-    code, nodes_per_rack = "--k 4 --m 2", 2
+    code, shard_size, nodes_per_rack = "--k 4 --m 2", "auto", 2
 
     def create(self):
         disks_per_node = self.disk_count // NODES
@@ -35,8 +35,8 @@ class Cadole(System):
         return json.loads(self.run(f"clusterctl --config cluster/clusterctl.toml --json {line}"))
 
     def create_bucket(self, bucket):
-        """The profile has the settings that an operator gets on these disks."""
-        self.clusterctl(f"profile create bench {self.code}")
+        """The profile has the settings that `cadoled init` proposes."""
+        self.clusterctl(f"profile create bench {self.code} --shard-size {self.shard_size}")
         self.clusterctl(f"bucket create {bucket.name} --profile bench")
 
     def reclaim(self, used_share):
@@ -91,7 +91,7 @@ class Wide(Cadole):
 class Before(Cadole):
     """The same cluster with other programs, such as those of the last release."""
 
-    title = BEFORE
+    title, shard_size = BEFORE, "1MiB"  # Older programs cannot choose.
 
 
 class Minio(System):

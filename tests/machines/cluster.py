@@ -76,9 +76,10 @@ class Cluster:
         self.rig.log(self.summary)
         self.rig.step("the cluster is formed")
 
-    def create_bucket(self, beginnings=("profile create", "tenant create", "--tenant dijon bucket create")):
+    def create_bucket(self, shard_size="auto"):
         page = Section("install.md", "Store the first object")
-        for beginning in beginnings:
+        self.m1.run(adapted(page.command("clusterctl profile create"), {"auto": shard_size}))
+        for beginning in ["tenant create", "--tenant dijon bucket create"]:
             self.m1.run(page.command(f"clusterctl {beginning}"))
 
     def json(self, command):

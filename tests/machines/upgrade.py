@@ -20,7 +20,7 @@ def run(rig):
         for device, bay in zip(machine.blank_disks(), BAYS, strict=True):
             machine.run(f"mkfs.xfs -q {device}; mkdir {bay}; mount {device} {bay}; echo '{device} {bay} xfs defaults' >>/etc/fstab")
     cluster.form([" ".join(BAYS)] * 3)
-    cluster.create_bucket()
+    cluster.create_bucket(shard_size="1MiB")
     rclone = gateway_by_hand(cluster)
     tasks.set_up_backups(m2, refuses_system_disk=False)
     tasks.renew_certificates(cluster, ["meta"])

@@ -1,8 +1,10 @@
 //! `clusterctl profile`.
 
+use std::str::FromStr;
+
 use anyhow::{Context, ensure};
 use placement::{ClusterMap, FailureDomain, check_group, check_hardware};
-use proto::{ByteSize, ErrorCode, Failure, ProfileName, wire};
+use proto::{ByteSize, ErrorCode, Failure, InvalidInput, ProfileName, wire};
 use serde::Serialize;
 
 use crate::shared::effects;
@@ -12,7 +14,7 @@ use crate::shared::screen::fit;
 use crate::shared::session::Session;
 
 /// Each put and each get keeps a stripe in memory.
-const DEFAULT_STRIPE_BYTES_MAX: u64 = 32 << 20;
+const AUTO_STRIPE_BYTES_MAX: u64 = 32 << 20;
 /// The end of a segment stays empty if the next shard does not fit.
 const SHARDS_IN_SEGMENT_MIN: u64 = 100;
 
@@ -214,15 +216,30 @@ pub(crate) struct NewProfile {
     /// --local-groups 2.
     #[arg(long, default_value_t = 0)]
     local_groups: u32,
-    /// Bytes of a shard: a multiple of 64KiB. Default: up to 4MiB on large hard disks, otherwise 1MiB.
-    #[arg(long = "shard-size", alias = "shard", value_name = "SIZE")]
-    shard: Option<ByteSize>,
+    /// Bytes of a shard: a multiple of 64KiB. With `auto`, large hard disks get up to 4MiB, which saves seeks.
+    #[arg(long = "shard-size", alias = "shard", value_name = "SIZE", default_value = "1MiB")]
+    shard: ShardSize,
     /// The failure domain. At most m slots of a group are placed in one failure domain.
     #[arg(long, value_name = "DOMAIN", default_value = "rack")]
     failure_domain: DomainName,
     /// Refuse puts, instead of storing objects below policy, while a failure domain is down.
     #[arg(long)]
     refuse_below_policy: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum ShardSize {
+    /// The size that suits the cluster's disks.
+    Auto,
+    Given(ByteSize),
+}
+
+impl FromStr for ShardSize {
+    type Err = InvalidInput;
+
+    fn from_str(text: &str) -> Result<Self, InvalidInput> {
+        if text.eq_ignore_ascii_case("auto") { Ok(Self::Auto) } else { text.parse().map(Self::Given) }
+    }
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -252,9 +269,9 @@ impl From<DomainName> for wire::Domain {
 async fn create_profile(session: &Session, new: &NewProfile) -> anyhow::Result<()> {
     let admin = session.admin().await?;
     let shard_bytes = match new.shard {
-        Some(size) => u32::try_from(size.0)
+        ShardSize::Given(size) => u32::try_from(size.0)
             .with_context(|| format!("--shard-size {size} is too large: the most is 4MiB"))?,
-        None => default_shard_bytes(&admin.status().await?, &new.name, new.k),
+        ShardSize::Auto => suitable_shard_bytes(&admin.status().await?, &new.name, new.k),
     };
     let request = wire::CreateProfile {
         name: new.name.to_string(),
@@ -279,7 +296,7 @@ async fn create_profile(session: &Session, new: &NewProfile) -> anyhow::Result<(
 
 /// On a hard disk, a shard of 1 MiB takes less time than the seek before it. An existing profile keeps its size, so that its
 /// creation can be repeated.
-fn default_shard_bytes(status: &wire::GetStatusReply, name: &ProfileName, k: u32) -> u32 {
+fn suitable_shard_bytes(status: &wire::GetStatusReply, name: &ProfileName, k: u32) -> u32 {
     if let Some(existing) = status.profiles.iter().find(|profile| profile.name == name.as_str()) {
         return existing.shard_bytes;
     }
@@ -292,7 +309,7 @@ fn default_shard_bytes(status: &wire::GetStatusReply, name: &ProfileName, k: u32
     }
     let fits = |shard_bytes: &u32| {
         let shard_bytes = u64::from(*shard_bytes);
-        shard_bytes * u64::from(k) <= DEFAULT_STRIPE_BYTES_MAX
+        shard_bytes * u64::from(k) <= AUTO_STRIPE_BYTES_MAX
             && shard_bytes * SHARDS_IN_SEGMENT_MIN <= segment_bytes.unwrap_or(0)
     };
     [4 << 20, 2 << 20].into_iter().find(fits).unwrap_or(1 << 20)
@@ -380,7 +397,7 @@ mod tests {
     #[test]
     fn shards_fit_the_disks() {
         let name = "main".parse().unwrap();
-        let mib = |disks, k| default_shard_bytes(&cluster(disks), &name, k) / MIB;
+        let mib = |disks, k| suitable_shard_bytes(&cluster(disks), &name, k) / MIB;
         assert_eq!([4, 8, 14, 20].map(|k| mib(&[(true, 4096)], k)), [4, 4, 2, 1]);
         assert_eq!([mib(&[(true, 4096), (true, 256)], 4), mib(&[(true, 64)], 4)], [2, 1]);
         assert_eq!([mib(&[(true, 4096), (false, 4096)], 4), mib(&[], 4)], [1, 1]);
@@ -391,6 +408,6 @@ mod tests {
             shard_bytes: MIB,
             ..Default::default()
         });
-        assert_eq!(default_shard_bytes(&status, &name, 4), MIB);
+        assert_eq!(suitable_shard_bytes(&status, &name, 4), MIB);
     }
 }

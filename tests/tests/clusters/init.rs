@@ -119,7 +119,7 @@ async fn one_command_on_each_machine() {
     let said = fs::read_to_string(&screen).expect("a text");
     assert!(said.contains("3 metadata servers, 3 nodes and 6 disks"), "{said}");
     let proposed = said.lines().find_map(|line| line.strip_prefix("  clusterctl ")).expect("a command");
-    assert_eq!(proposed, "profile create rs-2-2 --k 2 --m 2");
+    assert_eq!(proposed, "profile create rs-2-2 --k 2 --m 2 --shard-size auto");
     for line in [
         proposed,
         "tenant create dijon",

@@ -77,6 +77,29 @@ fn runbook(page: &str, title: &str, time: &str) -> Vec<String> {
     section.split("```").nth(1).expect("its commands").lines().filter_map(command).collect()
 }
 
+/// A service that replaces an object until its deleted versions fill the disks is sent to an operator, whose purge helps.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_without_room_asks_an_operator() {
+    let cluster = TestCluster::make(Shape { disks: 1, ..shape() }).await;
+    cluster.limit_disks("64MiB");
+    cluster.launch().await;
+    let tenant = cluster.client("tenant/demo").await.tenant("demo".parse().expect("a name"));
+    let bucket = tenant.bucket(tests::BUCKET.parse().expect("a name"));
+    let put = async || tests::put(&bucket, "replaced", tests::Content::new(1, 1_000_000)).await;
+    let mut puts = 0;
+    let refusal = loop {
+        match put().await {
+            Ok(_) => puts += 1,
+            Err(error) => break error,
+        }
+        assert!(puts < 400, "the disks cannot hold this much");
+    };
+    assert!(refusal.to_string().contains("no room for more deleted data"), "{refusal}");
+    assert_eq!(cadole::Error::from(refusal).remedy(), cadole::Remedy::AskOperator);
+    cluster.run("tenant purge demo --yes").ok();
+    eventually("the tenant can write again", async || put().await.ok()).await;
+}
+
 /// An intruder destroys all he can. The alarm names his key, four commands undo everything, and another tenant notices nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_attack_is_noticed_stopped_and_undone() {
@@ -97,10 +120,6 @@ async fn an_attack_is_noticed_stopped_and_undone() {
 
     let refusal = rehearsal.s3("attack", &stolen).out;
     assert!(refusal.contains("no room for more deleted data"), "{refusal}");
-    let service = cluster.client("tenant/dijon").await.tenant("dijon".parse().expect("a name"));
-    let share = service.bucket("share".parse().expect("a name"));
-    let refused = tests::put(&share, "more", tests::Content::new(1, 300_000)).await.expect_err("no room");
-    assert_eq!(cadole::Error::from(refused).remedy(), cadole::Remedy::AskOperator);
     let problems = cluster.problems();
     let alarm = problems.iter().find(|problem| problem["code"] == "MASS_DELETION").expect("the alarm");
     assert!(alarm.to_string().contains(text(&stolen["id"])), "{alarm}");

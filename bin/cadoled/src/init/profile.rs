@@ -17,7 +17,7 @@ pub(crate) fn proposal(status: &wire::GetStatusReply) -> Option<String> {
         let Some(node) = nodes.find(|node| node.id == disk.node) else { continue };
         disks.push([format!("{}/{}", node.site, node.rack), node.id.to_string(), disk.id.to_string()]);
     }
-    propose(&disks)
+    Some(format!("{} --shard-size auto", propose(&disks)?))
 }
 
 /// Each disk is given as the names of its [`DOMAINS`].

@@ -26,9 +26,6 @@ use crate::small::SECOND;
 /// A call that meets a fault of this length returns an error.
 const FAULT_TIME: Duration = TIMEOUT.saturating_add(SECOND);
 
-/// Each case shortens the longest retention of the bucket a little from this value.
-const LONGEST_RETENTION_MS: u64 = 1 << 34;
-
 /// The bucket and the cluster in which the calls are made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Setup {
@@ -277,10 +274,12 @@ impl<'a> Case<'a> {
             }
             Call::SetBucket => tag_bucket(world, bucket, format!("{}", old_version.0)).await?,
             Call::SetObjectLock => {
-                let longest_ms = Some(LONGEST_RETENTION_MS - old_version.0);
-                obey(world, async || client.set_object_lock(None, longest_ms).await).await?;
+                let mode = wire::LockMode::Governance.into();
+                let period_ms = proto::limits::DAY_MS + old_version.0;
+                let retention = Some(wire::DefaultRetention { mode, period_ms, is_in_years: false });
+                obey(world, async || client.set_object_lock(retention, None).await).await?;
                 let settings = obey(world, async || client.settings().await).await?;
-                assert_eq!(settings.lock.map(|lock| lock.longest_retention_ms), longest_ms);
+                assert_eq!(settings.lock.and_then(|lock| lock.default_retention), retention);
                 Effect::None
             }
             Call::ListVersions => {
