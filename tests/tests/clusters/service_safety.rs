@@ -140,7 +140,7 @@ async fn a_stolen_certificate_is_replaced(test: &TestCluster, thief: &Bucket) {
     let (_, advised) = said.trim().rsplit_once("clusterctl ").expect(&said);
     let advised = advised.replace("SERIAL", serial.expect("a serial number"));
     program::run(&mut clusterctl(test, &format!("{advised} --yes"))).ok();
-    program::run(&mut clusterctl(test, "s3 tenant-key renew demo --yes")).ok();
+    program::run(&mut clusterctl(test, "s3 tenant-key renew demo")).ok();
 
     let refused = eventually("the thief is refused", async || thief.head("pay/short").await.err()).await;
     assert_eq!(refused.kind(), ErrorKind::Forbidden, "{refused}");
