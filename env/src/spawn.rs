@@ -29,6 +29,11 @@ pub trait Spawn: Clone + Send + Sync + 'static {
     fn compute_at_low_priority<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         self.compute(work)
     }
+
+    /// The number of tasks that can compute at the same time; at least 1.
+    fn processors(&self) -> usize {
+        1
+    }
 }
 
 /// A running task.

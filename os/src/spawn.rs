@@ -76,6 +76,13 @@ impl Spawn for OsSpawn {
     fn compute_at_low_priority<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         self.compute(|| at_low_priority(work))
     }
+
+    fn processors(&self) -> usize {
+        match crate::own_runtime::handle() {
+            Some(runtime) if self.has_own_runtime => runtime.metrics().num_workers(),
+            _ => Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers()),
+        }
+    }
 }
 
 /// Runs `work` on a new thread, since a thread without privileges cannot raise its priority again. If the system refuses the
@@ -155,6 +162,11 @@ mod tests {
             OsSpawn::default().compute(|| receiver.recv_timeout(std::time::Duration::from_secs(60)))
         });
         assert_eq!(computing.await.unwrap(), Ok(()));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+    async fn each_worker_is_a_processor() {
+        assert_eq!(OsSpawn::new().processors(), 3);
     }
 
     /// If a task computes during the shutdown of its runtime, only that task panics. The process keeps its exit status.

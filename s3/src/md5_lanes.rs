@@ -4,6 +4,9 @@
 //! another stream. A *hasher* is a task that serves up to [`STREAMS_MAX`] streams, while their bytes are encoded and sent. It
 //! rests until one stream has a backlog or has ended, and then takes the waiting bytes of all others along. No stream waits for
 //! the bytes of another, and a lone stream is hashed as its bytes arrive.
+//!
+//! Lanes save processor time, but a lone stream is nearly twice as fast as one in a lane. So streams share a hasher only when half
+//! of the processors have one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,12 +70,13 @@ struct Lane {
 impl Hashers {
     /// Begins a stream. `result` gets its MD5 after its end.
     pub(crate) fn begin(&self, env: &impl Env, result: oneshot::Sender<[u8; 16]>) -> Md5Stream {
+        let spread_max = (env.spawn().processors() / 2).max(1);
         let mut hashers = self.0.lock();
         loop {
-            let free = hashers
-                .iter()
-                .find_map(|hasher| Some((hasher, hasher.places.clone().try_acquire_owned().ok()?)));
-            if let Some((hasher, place)) = free {
+            let streams = Vec::from_iter(hashers.iter().map(Hasher::streams));
+            if let Some(hasher) = choose(&streams, spread_max).map(|index| &hashers[index])
+                && let Ok(place) = hasher.places.clone().try_acquire_owned()
+            {
                 let (pieces, lane) = Lane::new(result, place);
                 // The queue has room for all places, so this fails only when the host stops.
                 let _ = hasher.arrivals.try_send(lane);
@@ -82,10 +86,32 @@ impl Hashers {
                     wake: WakeOnDrop(hasher.wake.clone()),
                 };
             }
-            let ((arrivals, arriving), wake) = (mpsc::channel(STREAMS_MAX), Arc::new(Notify::new()));
-            env.spawn().spawn("md5", serve(env.clock().clone(), arriving, wake.clone()));
-            hashers.push(Hasher { places: Arc::new(Semaphore::new(STREAMS_MAX)), arrivals, wake });
+            hashers.push(Hasher::start(env));
         }
+    }
+}
+
+/// The hasher for a new stream, from the number of streams that each has. `None` if a further hasher is needed.
+fn choose(streams: &[usize], spread_max: usize) -> Option<usize> {
+    let busy = streams.iter().filter(|count| **count > 0).count();
+    if busy < spread_max {
+        return streams.iter().position(|count| *count == 0);
+    }
+    // A vector costs the same however many of its lanes are filled, and the other streams stay alone.
+    let with_room = (0..streams.len()).filter(|index| streams[*index] < STREAMS_MAX);
+    with_room.max_by_key(|index| streams[*index])
+}
+
+impl Hasher {
+    fn start(env: &impl Env) -> Self {
+        let (arrivals, arriving) = mpsc::channel(STREAMS_MAX);
+        let wake = Arc::new(Notify::new());
+        env.spawn().spawn("md5", serve(env.clock().clone(), arriving, wake.clone()));
+        Self { places: Arc::new(Semaphore::new(STREAMS_MAX)), arrivals, wake }
+    }
+
+    fn streams(&self) -> usize {
+        STREAMS_MAX - self.places.available_permits()
     }
 }
 
@@ -185,6 +211,28 @@ impl Lane {
 mod tests {
     use super::*;
     use crate::digest::md5;
+
+    /// The streams of each hasher after this many have begun.
+    fn spread(count: usize, spread_max: usize) -> Vec<usize> {
+        let mut streams = Vec::new();
+        for _ in 0..count {
+            match choose(&streams, spread_max) {
+                Some(index) => streams[index] += 1,
+                None => streams.push(1),
+            }
+        }
+        streams
+    }
+
+    /// Streams take idle processors first, and then fill one hasher after the other.
+    #[test]
+    fn streams_spread_and_then_share() {
+        assert_eq!(spread(3, 4), [1, 1, 1]);
+        assert_eq!(spread(24, 4), [1, 1, 6, 16]);
+        assert_eq!(spread(40, 1), [16, 16, 8]);
+        assert_eq!(choose(&[3, 0], 2), Some(1), "an idle hasher is used again");
+        assert_eq!(choose(&[3, 0], 1), Some(0));
+    }
 
     /// Any number of streams, in uneven pieces, get the MD5 of another library. A stream that stands still delays no other.
     #[test]

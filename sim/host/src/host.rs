@@ -503,4 +503,9 @@ impl env::Spawn for SimSpawn {
     {
         self.0.spawn(name, work)
     }
+
+    /// Enough for a process to spread its work, and few enough for it to run out of them.
+    fn processors(&self) -> usize {
+        4
+    }
 }
