@@ -72,6 +72,7 @@ mod storage;
 mod sysfs;
 #[cfg(feature = "daemon")]
 pub mod syslog;
+mod task_times;
 pub mod text;
 #[cfg(feature = "daemon")]
 mod volumes;

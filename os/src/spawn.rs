@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 use tracing::Instrument;
 
 use crate::fatal;
+use crate::task_times::timed;
 
 /// Linux gives a thread whose nice value is this much higher a tenth of a processor that it shares with another thread.
 #[cfg(target_os = "linux")]
@@ -58,7 +59,7 @@ impl Spawn for OsSpawn {
     {
         let on_panic = if self.survives_panics { tell } else { end };
         // Each request has tasks, and an enabled span costs time at each poll.
-        let task = guarded(name, work, on_panic).instrument(tracing::debug_span!("task", name));
+        let task = timed(name, guarded(name, work, on_panic)).instrument(tracing::debug_span!("task", name));
         match crate::own_runtime::handle() {
             Some(runtime) if self.has_own_runtime => OsTask(runtime.spawn(task)),
             _ => OsTask(tokio::spawn(task)),

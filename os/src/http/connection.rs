@@ -24,6 +24,7 @@ use super::exchange::{Exchange, TrackedBody, WeakExchange};
 use super::identity::Certificate;
 use super::table::Place;
 use crate::certificate;
+use crate::task_times::timed;
 
 /// The most bytes of one read from a socket, and so of the head of an HTTP/1 request. rustls by itself would read one record of
 /// 16 KiB at a time.
@@ -208,7 +209,7 @@ impl Exchanges {
 impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Exchanges {
     fn execute(&self, stream: F) {
         let newest = self.0.lock().last().and_then(WeakExchange::upgrade);
-        let task = tokio::spawn(stream);
+        let task = tokio::spawn(timed("http-stream", stream));
         if let Some(exchange) = newest {
             exchange.set_task(task.abort_handle());
         }

@@ -24,6 +24,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
 use crate::Credentials;
+use crate::task_times::timed;
 use connection::Connection;
 pub use exchange::Exchange;
 use identity::Certificate;
@@ -160,7 +161,7 @@ impl Server {
             let connection = Connection::new(place, peer, self.limits.clone(), stopping.subscribe());
             let served = connection.serve(stream, self.certificate.clone(), service.clone());
             let mut broken_off = serving.subscribe();
-            tokio::spawn(async move {
+            tokio::spawn(timed("http-connection", async move {
                 tokio::select! {
                     biased;
                     _ = broken_off.changed() => {}
@@ -168,7 +169,7 @@ impl Server {
                         debug!(%error, "a connection has ended");
                     },
                 }
-            });
+            }));
         }
         drop(self.listener);
         stopping.send_replace(());

@@ -11,6 +11,7 @@ use super::driver::Driver;
 use super::socket::Secured;
 use super::streams::Streams;
 use crate::net::transport::Side;
+use crate::task_times::timed;
 
 /// A connection. It closes when all clones and streams are gone.
 #[derive(Clone)]
@@ -31,10 +32,10 @@ impl Connection {
         let connection = Self(Arc::new(CloseOnDrop(driver.clone())));
         // Streams fail instead of waiting for ever, also when the task is dropped with its runtime.
         let task = CloseOnDrop(driver);
-        tokio::spawn(async move {
+        tokio::spawn(timed("connection", async move {
             let Secured { stream, descriptor: _descriptor, .. } = socket;
             task.0.run(stream, stopping).await;
-        });
+        }));
         connection
     }
 
