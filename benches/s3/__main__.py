@@ -18,6 +18,7 @@ import tempfile
 import time
 from pathlib import Path
 
+import ceilings
 import counts
 import hard_disks
 import report
@@ -56,6 +57,7 @@ class Meter:
         self.counter = OPTIONS.count and isinstance(self.system, Cadole) and counts.Counter(self.system)
         if self.counter:
             self.counter.__enter__()
+        self.times = OPTIONS.tasks and self.system.title == Cadole.title and ceilings.Times(self.system.home / "cluster")
         self.before = self.read()
         return self.result
 
@@ -63,6 +65,8 @@ class Meter:
         try:
             self.result |= {name: value - self.before[name] for name, value in self.read().items()}
             self.result["memory_mib"] = self.system.memory_mib()
+            if self.times:
+                self.result |= {"busiest": self.times.busiest(), "overhead": self.system.overhead}
         finally:
             if disks := self.system.disks:
                 self.result |= {"disks": disks.end(), "overhead": self.system.overhead}
@@ -95,6 +99,8 @@ def columns(system, wanted):
 def set_up(system, wanted):
     RESULTS["versions"][system.title] = system.run(system.version).splitlines()[0]
     system.create()
+    if OPTIONS.tasks and system.title == Cadole.title:
+        system.log_also(ceilings.LOG_FILTER)
     for _, loads, cases in columns(system, wanted):
         system.retry(lambda: system.create_bucket(loads.bucket))
         system.retry(loads.warm_up)
@@ -208,11 +214,12 @@ def options():
     add("--bin", type=path, required=True, help="the directory with Cadole's programs; xtask builds them by default")
     add("--before", type=path, metavar="DIR", help="also measure the programs in this directory, and compare Cadole with them")
     add("--count", action="store_true", help="count allocations, system calls and wake-ups in each process, which spoils the times")
+    add("--tasks", action="store_true", help="find the tasks and threads that would limit a large server, which spoils the times")
     add("--dir", type=path, required=True, help="a directory on the disk to measure; xtask uses .cadole/bench by default")
     add("--out", type=path, default=".cadole/results", help="the directory for the figures, the tables and the chart (default: %(default)s)")
     add("--hard-disks", action="store_true", help="measure the busy time of modelled hard disks; this drops the caches of the whole machine")
     add("--slowdown", type=float, default=3, help="the hard disks are this many times slower, so that the cores keep them busy (default: 3)")
-    add("--only", metavar="SYSTEMS", default=list(SYSTEMS), **some_of(SYSTEMS))
+    add("--only", metavar="SYSTEMS", **some_of(SYSTEMS))
     add("--cases", **some_of(CASES))
     add("--seconds", type=float, help="a case begins no request after this time (default: 1.5, or 8 on hard disks)")
     add("--rounds", type=int, help="the figures are medians of this many rounds (default: 5, or 1 on hard disks)")
@@ -222,9 +229,11 @@ def options():
     add("--model", type=path, help=argparse.SUPPRESS)
     add("--machine", default=f"{os.cpu_count()} cores", help=argparse.SUPPRESS)
     if parser.parse_args().hard_disks:
-        parser.set_defaults(cases=ON_HARD_DISKS, seconds=8, rounds=1)
+        # Encryption takes no disk time.
+        only = [name for name in SYSTEMS if name not in ("cadole-encrypted", "minio-tls")]
+        parser.set_defaults(only=only, cases=ON_HARD_DISKS, seconds=8, rounds=1)
     else:
-        parser.set_defaults(cases=ON_SSD, seconds=1.5, rounds=5)
+        parser.set_defaults(only=[name for name in SYSTEMS if name != "cadole-wide"], cases=ON_SSD, seconds=1.5, rounds=5)
     parsed = parser.parse_args()
     if not parsed.hard_disks and set(parsed.cases) & set(ON_FULL_DISKS):
         parser.error(f"the cases {' and '.join(ON_FULL_DISKS)} need --hard-disks")

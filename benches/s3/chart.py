@@ -4,11 +4,13 @@ import html
 import math
 
 OURS, ENCRYPTED, WIDE, BEFORE = "Cadole", "Cadole, encrypted", "Cadole, 14 + 4", "Cadole, before"
+MINIO_TLS = "MinIO, TLS"
 INK, GREY, BLUE, RED = "#1f2328", "#636c76", "#2f6fde", "#c4432b"
 # The marks differ in shape, too, for readers who cannot tell the colours apart.
 MARKS = {
     OURS: f'<rect x="-8" y="-5" width="16" height="10" rx="2" fill="{BLUE}"/>',
     "MinIO": '<circle r="4.5" fill="#cc5d96"/>',
+    MINIO_TLS: '<circle r="4" fill="none" stroke="#cc5d96" stroke-width="1.5"/>',
     "SeaweedFS": '<path d="M0-5.5 5.5 0 0 5.5-5.5 0z" fill="#009e73"/>',
     "Garage": '<path d="M0-5 5 4H-5z" fill="#e69f00"/>',
     "Ceph": f'<path d="M-4-4h8v8h-8z" fill="{GREY}"/>',

@@ -13,6 +13,8 @@ import select
 import socket
 import time
 
+from tls import TlsSocket
+
 REGION = "us-east-1"
 SILENCE_S_MAX = 20
 SIGNED = "host;x-amz-content-sha256;x-amz-date"
@@ -42,8 +44,10 @@ class Request:
 
 
 class Bucket:
-    def __init__(self, address, key, secret, name="bench"):
-        self.address, self.key, self.secret, self.name = address, key, secret, name
+    """With the certificate of an `authority`, the requests go over HTTPS."""
+
+    def __init__(self, address, key, secret, name="bench", authority=None):
+        self.address, self.key, self.secret, self.name, self.authority = address, key, secret, name, authority
 
     def call(self, method, key="", **fields):
         """Makes one request, which has to succeed, and returns the reply."""
@@ -66,7 +70,7 @@ class Bucket:
                 waiting[connection.fileno()] = task
 
         def follow(script):
-            with contextlib.closing(Connection(self.address, poll)) as connection:
+            with contextlib.closing(Connection(self.address, poll, self.authority)) as connection:
                 for request in script:
                     yield from connection.exchange(request.head or sign(request), request)
                     counts["operations" if request.succeeded else "errors"] += 1
@@ -112,8 +116,8 @@ class Bucket:
 class Connection:
     """HTTP/1.1 with keep-alive. The generators yield the socket when they have to wait for it."""
 
-    def __init__(self, address, poll):
-        self.address, self.poll, self.socket = address, poll, None
+    def __init__(self, address, poll, authority):
+        self.address, self.poll, self.authority, self.socket = address, poll, authority, None
 
     def close(self):
         if self.socket:
@@ -124,6 +128,8 @@ class Connection:
         if not self.socket:
             self.socket = socket.create_connection(self.address.split(":"), SILENCE_S_MAX)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if self.authority:
+                self.socket = TlsSocket(self.socket, self.address.split(":")[0], self.authority)
             self.socket.setblocking(False)
             self.poll.register(self.socket, select.EPOLLIN)
         try:
@@ -142,6 +148,8 @@ class Connection:
 
     def receive(self):
         """The bytes are valid until any connection receives again."""
+        if self.authority:
+            return self.socket.receive(BUFFER)
         if not (count := self.socket.recv_into(BUFFER)):
             raise ConnectionResetError
         return BUFFER[:count]

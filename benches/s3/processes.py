@@ -41,13 +41,13 @@ class System:
 
     A subclass has `create`, which starts a new cluster, and the `address` of its gateway. If a new cluster and its first objects
     take long, it also has `start`, which starts a stopped cluster. It has `cases` if it takes part in only some of them.
-    `overhead` is the number of bytes that it stores for each byte of a large object.
+    `overhead` is the number of bytes that it stores for each byte of a large object. With an `authority`, its gateway has HTTPS.
 
     With `disks`, the objects lie on these hard disks. Everything else stays in `home`, which stands for the SSDs.
     """
 
     variables, start, cases, stop_signal = {}, None, None, signal.SIGKILL
-    disks, disk_count, overhead = None, 6, 1.5
+    disks, disk_count, overhead, authority = None, 6, 1.5, None
 
     def __init__(self, home, programs):
         self.home, self.programs, self.daemons = home, programs, []
@@ -109,7 +109,7 @@ class System:
 
     def buckets(self):
         """The bucket for each column of the results. Only the first one gets large objects."""
-        return {self.title: Bucket(self.address, KEY, SECRET)}
+        return {self.title: Bucket(self.address, KEY, SECRET, authority=self.authority)}
 
     def create_bucket(self, bucket):
         bucket.call("PUT")

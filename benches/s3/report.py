@@ -5,10 +5,12 @@ import statistics
 import sys
 from pathlib import Path
 
+import ceilings
 import chart
 import counts
 from cases import CASES
 from chart import BEFORE, ENCRYPTED, OURS, WIDE, number
+from systems import NODES
 
 
 def speed(case, result):
@@ -32,10 +34,14 @@ def seeks(_, result):
     return result["disks"]["seeks"] / result["operations"]
 
 
+def redundancy(case, result):
+    """The bytes that the disks move for each byte of an object."""
+    return result["overhead"] if case.startswith("put") or case in ("restic", "multipart") else 1
+
+
 def bytes_ms(case, result):
-    """The time that the disks need for the bytes alone, with the redundancy of a put."""
-    redundancy = result["overhead"] if case.startswith("put") or case == "restic" else 1
-    return CASES[case].size * redundancy / result["disks"]["bytes_per_s"] * 1e3
+    """The time that the disks need for the bytes alone."""
+    return CASES[case].size * redundancy(case, result) / result["disks"]["bytes_per_s"] * 1e3
 
 
 def disk_summary(case, result):
@@ -88,6 +94,18 @@ def counted(results):
             for role, each in turn.get(case, {}).get("counts", {}).items():
                 lines.append([system, CASES[case].title, role, *(number(each.get(title, 0) / turn[case]["operations"]) for title in counts.TITLES)])
     head = [["for each operation", "case", "process", *counts.TITLES], ["---"] * 3 + ["---:"] * len(counts.TITLES)]
+    return [markdown_table(head + lines)] if lines else []
+
+
+def task_ceilings(results):
+    """The table of the busiest tasks and threads, in the last round."""
+    lines = []
+    for case, result in results["rounds"][-1]["systems"].get(OURS, {}).items():
+        if "busiest" in result and CASES[case].size:
+            moved = result["operations"] * CASES[case].size
+            of_node = moved * redundancy(case, result) / NODES
+            lines += [[CASES[case].title, *row] for row in ceilings.rows(result["busiest"], moved, of_node)]
+    head = [["case", "process", "busiest work", "ceiling, GB/s"], ["---"] * 3 + ["---:"]]
     return [markdown_table(head + lines)] if lines else []
 
 
@@ -166,6 +184,7 @@ def markdown(results):
         *tables,
         table("servers' anonymous memory, MiB", memory(results)),
         *counted(results),
+        *task_ceilings(results),
         "\n".join(f"- {note}" for note in notes),
     ]
     return "\n\n".join(parts)

@@ -7,9 +7,9 @@ import signal
 import uuid
 
 from ceph import Ceph
-from chart import BEFORE, ENCRYPTED, WIDE
+from chart import BEFORE, ENCRYPTED, MINIO_TLS, WIDE
 from client import REGION, Bucket, Failure
-from processes import KEY, SECRET, System
+from processes import KEY, SECRET, System, run
 
 # MinIO refuses loopback addresses in a container, so the loopback interface of the namespace has this one, too.
 HOST = "192.0.2.1"
@@ -17,7 +17,7 @@ NODES = 6
 
 
 class Cadole(System):
-    """Three metadata servers, six nodes with the code 4 + 2, and a gateway. No other system here has TLS between its daemons."""
+    """Three metadata servers, six nodes with the code 4 + 2, and a gateway. The daemons have TLS between them."""
 
     title, version = "Cadole", "cadoled --version"
     stop_signal = signal.SIGTERM  # The supervisor has to stop its daemons.
@@ -29,6 +29,17 @@ class Cadole(System):
             for node, disk in itertools.product(range(1, NODES + 1), range(disks_per_node)):
                 self.drive(f"cluster/node-{node}/disk-{disk}")
         self.spawn(f"cadoled dev --dir cluster --disks {disks_per_node} --racks {NODES // self.nodes_per_rack} --nodes-per-rack {self.nodes_per_rack}")
+        self.retry(self.check_ready)
+
+    def log_also(self, log_filter):
+        """Restarts the cluster with a further filter in the log of each daemon."""
+        self.stop()
+        for path in [*self.home.glob("cluster/meta-*/*.toml"), *self.home.glob("cluster/node-*/*.toml")]:
+            path.write_text(path.read_text().replace('level = "', f'level = "{log_filter},'))
+        with open(self.home / "cluster/s3-1/s3.toml", "a") as gateway:
+            print(f'[log]\nlevel = "info,s3s=off,{log_filter}"', file=gateway)
+        (self.home / "log").unlink()
+        self.spawn("cadoled dev --dir cluster")
         self.retry(self.check_ready)
 
     def clusterctl(self, line):
@@ -109,7 +120,7 @@ class Minio(System):
 
     def start(self):
         ports = range(9100, 9106)
-        drives = " ".join(f"http://{HOST}:{port}{self.home}/drive-{port}" for port in ports)
+        drives = " ".join(f"{'https' if self.authority else 'http'}://{HOST}:{port}{self.home}/drive-{port}" for port in ports)
         for port in ports:
             self.drive(f"drive-{port}")
         for port in ports:
@@ -121,7 +132,7 @@ class Minio(System):
 
     def with_all_drives(self, address):
         """A server may begin to serve with only four drives. It then writes less, until it finds the others after 15 s."""
-        probe = Bucket(address, KEY, SECRET, "probe")
+        probe = Bucket(address, KEY, SECRET, "probe", self.authority)
         if not any(self.home.glob("drive-*/probe")):
             probe.call("PUT")
         probe.call("PUT", key := uuid.uuid4().hex, body=b"probe")
@@ -130,6 +141,24 @@ class Minio(System):
         if drives < 6:
             raise Failure(f"only {drives} drives are in use")
         return address
+
+
+class MinioTls(Minio):
+    """MinIO with TLS between its servers, like Cadole. A server has one port, so the client's connections have TLS, too."""
+
+    title = MINIO_TLS
+    cases = [f"{verb}-{size}" for size in ("4k", "64k", "4m", "stream") for verb in ("put", "get")] + ["list", "mixed", "delete"]
+
+    def create(self):
+        certificates = self.home / ".minio/certs"
+        certificates.mkdir(parents=True)
+        key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout private.key"
+        run(f"openssl req -x509 {key} -subj /CN=bench -addext subjectAltName=IP:{HOST} -out public.crt", certificates)
+        self.start()
+
+    @property
+    def authority(self):
+        return self.home / ".minio/certs/public.crt"
 
 
 class Seaweed(System):
@@ -217,6 +246,7 @@ SYSTEMS = {
     "cadole-encrypted": Encrypted,
     "cadole-wide": Wide,
     "minio": Minio,
+    "minio-tls": MinioTls,
     "seaweedfs": Seaweed,
     "garage": Garage,
     "ceph": Ceph,
