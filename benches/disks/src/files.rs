@@ -6,6 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use drive::Request;
 use fuser::{
     Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, InitFlags,
     KernelConfig, LockOwner, OpenFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyWrite,
@@ -13,7 +14,6 @@ use fuser::{
 };
 use rustix::fs::{FallocateFlags, fallocate};
 
-use crate::drive::Request;
 use crate::pace::Pace;
 
 const FIRST_INODE: u64 = 2;

@@ -3,12 +3,10 @@
 //! The program prints a line of JSON with the counters of all disks when it is ready, and after each line of its input. Such a line
 //! has a number, which is the new [slowdown](pace::Pace::set_slowdown). The program ends with its input.
 
-// A tool for benchmarks: it uses files, threads and the clock. Offsets of disks fit the 53 bits of a float.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::cast_precision_loss)]
+// A tool for benchmarks: it uses files, threads and the clock.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
-mod drive;
 mod files;
-mod mechanics;
 mod pace;
 
 use std::fs::{self, File};
@@ -50,7 +48,7 @@ fn main() -> anyhow::Result<()> {
 
     let report = || {
         let counters: Vec<_> = paces.iter().map(Pace::counters).collect();
-        println!("{}", json!({ "bytes_per_s": mechanics::BYTES_PER_S, "disks": counters }));
+        println!("{}", json!({ "bytes_per_s": drive::BYTES_PER_S, "disks": counters }));
     };
     report();
     for line in std::io::stdin().lines() {

@@ -3,7 +3,7 @@
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
-use crate::drive::{Counters, Drive, Request};
+use drive::{Counters, Drive, Request};
 
 /// Sends the answer to a request.
 pub(crate) type Answer = Box<dyn FnOnce() + Send>;

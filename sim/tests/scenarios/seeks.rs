@@ -13,7 +13,7 @@ use proto::{
 use sim::world::cluster::Cluster;
 use sim::world::oracle;
 use sim::world::plan::{NodePlan, Plan};
-use simhost::disk::{DiskSpeed, SimDisk};
+use simhost::disk::SimDisk;
 use simhost::kv::ScratchKv;
 use simhost::{DiskDevice, World, WorldOptions};
 use store::superblock::Superblock;
@@ -43,9 +43,7 @@ impl Meter {
     /// Makes the disks as slow as hard disks, since their speed decides which writes share a flush.
     fn install(cluster: &Cluster, disks: u32, object_bytes: usize) -> Self {
         let disks = Vec::from_iter((1..=disks).map(|disk| device(cluster, DiskId(disk))));
-        disks
-            .iter()
-            .for_each(|disk| disk.set_speed(DiskSpeed { seek: SECOND / 150, bytes_per_s: 200_000_000 }));
+        disks.iter().for_each(|disk| disk.make_hard_disk(1));
         Self { world: cluster.world.clone(), object_bytes, disks }
     }
 

@@ -8,8 +8,9 @@ use env::disk::SILENCE_MAX;
 use env::{FileName, StorageError, StorageErrorKind};
 use tokio::sync::Notify;
 
-use super::faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskSpeed, DiskWitness};
+use super::faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskWitness};
 use super::forensic::{ForensicDisk, Image};
+use super::platters::Platters;
 use super::state::{Loss, State, error};
 use crate::host::{Death, Host, HostId, HostState};
 use crate::rng::{Stream, mix};
@@ -106,9 +107,10 @@ impl DiskDevice {
         self.with(|state| *state = content);
     }
 
-    /// Limits the speed of reads, writes and flushes. Their latencies are added.
-    pub fn set_speed(&self, speed: DiskSpeed) {
-        self.with(|state| state.speed = Some(speed));
+    /// From now on, reads, writes and flushes take the time of a hard disk, in addition to their latencies. Each byte stands for
+    /// `scale` bytes.
+    pub fn make_hard_disk(&self, scale: u64) {
+        self.with(|state| state.platters = Some(Platters::new(scale)));
     }
 
     /// From now on, the disk says that it is a solid-state disk. Its times stay the same.

@@ -1,7 +1,6 @@
 //! The faults of a disk.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use env::FileName;
@@ -50,15 +49,6 @@ impl Default for DiskFaults {
             flush_error_ppm: 0,
         }
     }
-}
-
-/// The speed of a hard disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DiskSpeed {
-    /// The time before a transfer that does not continue the previous one, and the time of a flush.
-    pub seek: Duration,
-    /// The rate of transfers.
-    pub bytes_per_s: u64,
 }
 
 /// Planted bugs of a disk, to test the checkers.

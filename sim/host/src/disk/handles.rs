@@ -10,10 +10,11 @@ use env::{
 };
 use proto::wire;
 
-use super::head::{MEDIUM, Span};
 use super::names::FileNumber;
+use super::platters::{Platters, Span};
 use super::session::{Operation, Session};
 use super::state::{Change, State, error};
+use super::turns::MEDIUM;
 use crate::host::Life;
 
 /// The disks of a host, for one of its processes.
@@ -199,7 +200,7 @@ impl DiskFile for SimFile {
         // The transfers may run in any order. If the batch fails or the process dies, some of them have been done.
         session.admit(&self.0.operation("disk.write", &numbers))?;
         let spans = transfers.iter().map(|(offset, data)| self.0.span(*offset, data.len()));
-        session.transfer(spans, MEDIUM.priority_of_write(priority)).await;
+        session.transfer(spans, MEDIUM.priority_of_write(priority), Platters::write).await;
         transfers = session.device().passed(&self.0.name, transfers);
         session.device().0.failures.shuffle(&mut transfers);
         let change = Change::Write { file: *file, transfers };
@@ -214,7 +215,7 @@ impl DiskFile for SimFile {
             return batch.iter().map(|_| Err(busy())).collect();
         }
         let spans = batch.iter().map(|read| self.0.span(read.offset, read.buf.capacity()));
-        self.0.session.transfer(spans, priority).await;
+        self.0.session.transfer(spans, priority, Platters::read).await;
         let count = batch.len();
         let all =
             |state: &mut State| Ok(batch.into_iter().map(|read| self.0.read_one(state, read)).collect());
@@ -226,7 +227,7 @@ impl DiskFile for SimFile {
 
     async fn flush(&self) -> Result<(), StorageError> {
         let numbers = [self.0.file];
-        self.0.session.use_head(None).await;
+        self.0.session.write_back(self.0.file).await;
         self.0.session.flush(&self.0.operation("disk.flush", &numbers), self.0.file).await
     }
 

@@ -17,24 +17,25 @@
 //!
 //! [`SimDisk::scratch`] creates a disk without a machine and a simulated world, for tests.
 //!
-//! A batch takes as long as a single transfer, however many are in progress, unless the disk has a [`DiskSpeed`]. Then it is a
-//! hard disk, with the priorities of the real engine.
+//! A batch takes as long as a single transfer, however many are in progress, unless the disk is
+//! [a hard disk](DiskDevice::make_hard_disk), with the priorities of the real engine.
 
 mod content;
 mod device;
 mod faults;
 mod forensic;
 mod handles;
-mod head;
 mod names;
+mod platters;
 mod scratch;
 mod session;
 mod state;
+mod turns;
 
 #[cfg(test)]
 mod tests;
 
 pub use device::DiskDevice;
-pub use faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskSpeed, DiskWitness};
+pub use faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskWitness};
 pub use forensic::{ForensicDisk, ForensicFile};
 pub use handles::{SimDisk, SimDisks, SimFile};

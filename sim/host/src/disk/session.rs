@@ -3,17 +3,19 @@
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
 
+use drive::Request;
 use env::{Priority, StorageError, StorageErrorKind};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use tokio::sync::oneshot;
 
 use super::content::{FlushTicket, Survival};
 use super::device::{DiskDevice, Pace};
-use super::head::{Span, Turns};
 use super::names::FileNumber;
+use super::platters::{Platters, Span};
 use super::state::{Change, Result, State, error};
+use super::turns::Turns;
 use crate::host::Life;
 
 /// The open disk of one process. While it exists, no other process can open the disk.
@@ -93,41 +95,73 @@ impl Session {
         }
     }
 
-    /// Counts the seeks of a batch. If the speed of the disk is limited, waits until each transfer has had its turn and its time.
-    pub(super) async fn transfer(&self, spans: impl Iterator<Item = Span>, priority: Priority) {
-        let is_timed = self.device.with(|state| state.speed.is_some());
-        let Some(life) = self.life.as_ref().filter(|_| is_timed) else {
-            for span in spans {
-                self.arrive(Some(span), Duration::ZERO);
-            }
+    /// Counts the seeks of a batch. On a hard disk, waits until each transfer has had its turn and its time.
+    pub(super) async fn transfer(
+        &self,
+        spans: impl Iterator<Item = Span>,
+        priority: Priority,
+        locate: fn(&mut Platters, Span) -> Request,
+    ) {
+        let is_hard_disk = self.device.with(|state| state.platters.is_some());
+        let Some(life) = self.life.as_ref().filter(|_| is_hard_disk) else {
+            spans.for_each(|span| self.count_seek(Some(span)));
             return;
         };
         let transfers = spans.map(|span| {
             let turn = self.turns.ask(life.world(), priority);
             async move {
                 let _turn = turn.await;
-                self.use_head(Some(span)).await;
+                self.count_seek(Some(span));
+                if let Some(request) = self.with_platters(|platters| locate(platters, span)) {
+                    self.await_drive(life, request).await;
+                }
             }
         });
         FuturesUnordered::from_iter(transfers).count().await;
     }
 
-    /// Waits for the earlier requests at the device, and then for the time of a transfer, or of a flush for `None`.
-    pub(super) async fn use_head(&self, span: Option<Span>) {
-        let now = self.life.as_ref().map_or(Duration::ZERO, |life| life.world().now());
-        if let (Some(done), Some(life)) = (self.arrive(span, now), &self.life) {
-            life.world().sleep_until(done).await;
-            life.alive().await;
+    /// Counts the seek of a flush. On a hard disk, waits until the bytes of the file are on the platters.
+    pub(super) async fn write_back(&self, file: FileNumber) {
+        self.count_seek(None);
+        let Some(life) = &self.life else { return };
+        for request in self.with_platters(|platters| platters.flush(file)).unwrap_or_default() {
+            self.await_drive(life, request).await;
         }
     }
 
-    /// Counts the seek of a request. Returns when the request is done, if the speed of the disk is limited.
-    fn arrive(&self, span: Option<Span>, now: Duration) -> Option<Duration> {
+    /// `None` stands for a flush.
+    fn count_seek(&self, span: Option<Span>) {
         self.device.with(|state| {
-            let seeks = state.head.move_over(span);
-            state.counters.seeks += u64::from(seeks);
-            Some(state.head.book(state.speed?, seeks, span.map_or(0, |span| span.bytes), now))
-        })
+            let continues = span.is_some_and(|span| state.head == Some((span.file, span.offset)));
+            state.counters.seeks += u64::from(!continues);
+            state.head = span.map(Span::end);
+        });
+    }
+
+    fn with_platters<T>(&self, work: impl FnOnce(&mut Platters) -> T) -> Option<T> {
+        self.device.with(|state| state.platters.as_mut().map(work))
+    }
+
+    /// The drive has no task of its own, so each task that waits for it moves it on.
+    async fn await_drive(&self, life: &Life, request: Request) {
+        let world = life.world();
+        let (ticket, mut answer) = oneshot::channel();
+        let mut done = Vec::new();
+        self.with_platters(|platters| platters.submit(request, ticket, world.now(), &mut done));
+        loop {
+            let next = self.with_platters(|platters| platters.advance(world.now(), &mut done)).flatten();
+            for ticket in done.drain(..) {
+                // The task may have died.
+                let _ = ticket.send(());
+            }
+            let Some(next) = next else { break };
+            tokio::select! {
+                biased;
+                _ = &mut answer => break,
+                () = world.sleep_until(next) => {}
+            }
+        }
+        life.alive().await;
     }
 
     /// Waits until the device has processed or refused the operation, or has not responded for too long.

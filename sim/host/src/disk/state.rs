@@ -9,9 +9,9 @@ use env::buf::ALIGN_BYTES;
 use env::{FileName, Space, StorageError, StorageErrorKind};
 
 use super::content::{Content, Settled, Survival, in_pages};
-use super::faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskSpeed, DiskWitness};
-use super::head::Head;
+use super::faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskWitness};
 use super::names::{FileNumber, Names};
+use super::platters::Platters;
 use super::session::Session;
 use crate::host::Death;
 use crate::rng::Stream;
@@ -54,10 +54,12 @@ pub(super) struct State {
     pub(super) capacity_bytes: u64,
     pub(super) occupied_bytes: u64,
     pub(super) faults: DiskFaults,
-    pub(super) speed: Option<DiskSpeed>,
+    /// Only a hard disk has them.
+    pub(super) platters: Option<Platters>,
     /// The disk tells its owner that it does not rotate.
     pub(super) is_solid: bool,
-    pub(super) head: Head,
+    /// The end of the last transfer; `None` after a flush.
+    pub(super) head: Option<(FileNumber, u64)>,
     /// Pages of zeros take no memory.
     pub(super) is_sparse: bool,
     pub(super) bugs: DiskBugs,

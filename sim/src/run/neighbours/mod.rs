@@ -12,7 +12,6 @@ use client::Bucket;
 use futures_util::future::join;
 use neighbours::{Case, Greedy, Modest, Report, SlowJob};
 use proto::limits::SMALL_BYTES_MAX_DEFAULT;
-use simhost::disk::DiskSpeed;
 use simhost::net::NetFaults;
 use simhost::{HostId, ProcessorSpeed, SimEnv, TraceOutput, World, WorldOptions};
 
@@ -20,8 +19,6 @@ use crate::world::cluster::{Cluster, PROFILE};
 use crate::world::logs;
 use crate::world::plan::{NodePlan, Plan};
 
-/// A hard disk with 7200 revolutions a minute.
-const DISK: DiskSpeed = DiskSpeed { seek: Duration::from_millis(8), bytes_per_s: 200_000_000 };
 const DISK_BYTES: u64 = 16 << 30;
 /// With these times, the greedy tenant gets about as far as on real processes.
 const PROCESSOR: ProcessorSpeed = ProcessorSpeed {
@@ -114,7 +111,7 @@ fn model_hardware(cluster: &Cluster) {
         network.set_bandwidth(host.id(), PORT_BYTES_PER_S);
         for disk in node.disks.iter().filter_map(|path| host.disk(path)) {
             disk.make_sparse();
-            disk.set_speed(DISK);
+            disk.make_hard_disk(1);
         }
     }
 }

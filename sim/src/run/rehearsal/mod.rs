@@ -20,7 +20,6 @@ use std::time::Duration;
 
 use proto::wire::{self, TaskKind};
 use proto::{DiskId, NodeId};
-use simhost::disk::DiskSpeed;
 use simhost::{Death, DiskDevice, TraceOutput, World, WorldOptions};
 
 use crate::world::cluster::{Cluster, NodeHost, PROFILE};
@@ -37,8 +36,6 @@ const OBJECT_BYTES: u64 = 18_000_000 / SCALE;
 const DATA_BYTES: u64 = 1_800_000_000_000_000;
 /// The shards on each disk of the reference cluster: 1.8 PB in `rs-4-2` on 290 disks.
 const STORED_BYTES_OF_DISK: u64 = 9_300_000_000_000;
-/// A hard disk with 7200 revolutions a minute.
-const DISK: DiskSpeed = DiskSpeed { seek: Duration::from_millis(8), bytes_per_s: 200_000_000 / SCALE };
 /// A port of 10 Gbit/s.
 const PORT_BYTES_PER_S: u64 = 1_250_000_000 / SCALE;
 /// The uplink of a rack has 25 Gbit/s.
@@ -175,7 +172,7 @@ fn limit_speed(node: &NodeHost) {
     let host = node.process.host();
     host.world().network().set_bandwidth(host.id(), PORT_BYTES_PER_S);
     host.world().network().set_rack(host.id(), node.rack, UPLINK_BYTES_PER_S);
-    devices(node).for_each(|disk| disk.set_speed(DISK));
+    devices(node).for_each(|disk| disk.make_hard_disk(SCALE));
 }
 
 async fn add_node(cluster: &Cluster, plan: &NodePlan) -> Result<(), String> {

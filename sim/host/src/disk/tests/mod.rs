@@ -4,6 +4,7 @@ mod behaviour;
 mod crashes;
 mod deaths;
 mod faults;
+mod times;
 
 use std::time::Duration;
 

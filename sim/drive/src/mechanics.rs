@@ -6,8 +6,9 @@
 use std::ops::Range;
 
 /// One rotation at 7200 rpm.
-pub(crate) const ROTATION: f64 = 60.0 / 7200.0;
-pub(crate) const BYTES_PER_S: f64 = 200e6;
+pub const ROTATION: f64 = 60.0 / 7200.0;
+/// The rate of transfers.
+pub const BYTES_PER_S: f64 = 200e6;
 const TRACK_BYTES: f64 = BYTES_PER_S * ROTATION;
 /// The mean square root of the distance between two random points of a line of length 1.
 const MEAN_ROOT: f64 = 8.0 / 15.0;

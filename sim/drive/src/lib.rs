@@ -1,14 +1,21 @@
-//! The queue and the write cache of a hard disk. This module only computes. Times are seconds.
+//! The times of a hard disk with its queue and its write cache. The simulator and the benchmarks share this model, so their figures
+//! agree. It only computes. Times are seconds.
 //!
 //! Of all waiting transfers, the disk takes the one that its head reaches first. A write is answered as soon as the cache has
 //! it, and a flush when the cache is empty.
+
+// Offsets of disks fit the 53 bits of a float.
+#![allow(clippy::cast_precision_loss)]
+
+mod mechanics;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use serde::Serialize;
 
-use crate::mechanics::{Direction, Head};
+pub use mechanics::{BYTES_PER_S, ROTATION};
+use mechanics::{Direction, Head};
 
 /// The disk chooses among this many reads, as the queue of SATA allows.
 const QUEUE_DEPTH: usize = 32;
@@ -23,34 +30,42 @@ const PIECE_BYTES: u64 = 1 << 20;
 /// A shorter wait before a transfer is the gap between two neighbours, and does not count as a seek.
 const SEEK_MIN: f64 = 0.1e-3;
 
+/// What a host asks of the disk.
 #[derive(Clone, Debug)]
-pub(crate) enum Request {
+pub enum Request {
+    /// Reads these bytes.
     Read(Range<u64>),
+    /// Writes these bytes into the cache.
     Write(Range<u64>),
+    /// Empties the cache.
     Flush,
 }
 
 /// The work of a disk since its start.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(crate) struct Counters {
+pub struct Counters {
     /// The time for which the head has moved, has waited for a sector, or has transferred.
-    pub(crate) busy_s: f64,
+    pub busy_s: f64,
     /// The transfers that have waited for the arm or for the platter.
-    pub(crate) seeks: u64,
-    pub(crate) flushes: u64,
-    pub(crate) read_bytes: u64,
-    pub(crate) written_bytes: u64,
+    pub seeks: u64,
+    /// The flushes that are answered.
+    pub flushes: u64,
+    /// The bytes that have come from the platters.
+    pub read_bytes: u64,
+    /// The bytes that have gone to the platters.
+    pub written_bytes: u64,
 }
 
 /// One disk. Each request has a ticket `T`, which the disk returns when the request is done.
-pub(crate) struct Drive<T> {
+pub struct Drive<T> {
     head: Head,
     /// The requests that the disk has not accepted yet. A flush, or a write without room, holds up those behind it.
     waiting: VecDeque<(Request, T)>,
     reads: VecDeque<QueuedRead<T>>,
     cache: Cache,
     transfer: Option<Transfer<T>>,
-    pub(crate) counters: Counters,
+    /// The work so far.
+    pub counters: Counters,
 }
 
 struct QueuedRead<T> {
@@ -75,7 +90,8 @@ struct Cache {
 }
 
 impl<T> Drive<T> {
-    pub(crate) fn new(capacity: u64) -> Self {
+    /// An idle disk with this many bytes.
+    pub fn new(capacity: u64) -> Self {
         Self {
             head: Head::new(capacity),
             waiting: VecDeque::new(),
@@ -87,14 +103,14 @@ impl<T> Drive<T> {
     }
 
     /// Takes a request. Call [`advance`](Self::advance) with the same time before and afterwards.
-    pub(crate) fn submit(&mut self, request: Request, ticket: T) {
+    pub fn submit(&mut self, request: Request, ticket: T) {
         self.waiting.push_back((request, ticket));
     }
 
     /// Works until `now`, and adds the tickets of the finished requests to `done`. Returns the time of the next event.
     ///
     /// Each transfer begins when the last one ends, so a caller that comes late does not cost the disk a rotation.
-    pub(crate) fn advance(&mut self, now: f64, done: &mut Vec<T>) -> Option<f64> {
+    pub fn advance(&mut self, now: f64, done: &mut Vec<T>) -> Option<f64> {
         loop {
             let free_at = match self.transfer {
                 Some(Transfer::Read { ends, .. } | Transfer::WriteBack { ends }) if ends > now => {
@@ -217,7 +233,6 @@ impl Cache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mechanics::{BYTES_PER_S, ROTATION};
 
     const CAPACITY: u64 = 6_000_000_000_000;
     const COUNT: u32 = 2000;
