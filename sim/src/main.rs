@@ -90,6 +90,8 @@ enum Command {
     },
     /// Measures the latency of a modest tenant, alone and beside each of six greedy loads.
     Neighbours(sim::run::neighbours::Options),
+    /// Measures how fast one node with many hard disks writes and reads.
+    LargeNode(sim::run::large_node::Options),
     /// Lists checkers, faults, planted bugs or rare situations, one on each line.
     List {
         /// The kind of items to list.
@@ -231,6 +233,7 @@ fn main() -> ExitCode {
             }
         }
         Command::Neighbours(options) => measure_neighbours(&options),
+        Command::LargeNode(options) => measure_large_node(&options),
         Command::List { what } => {
             say(&list(what));
             ExitCode::SUCCESS
@@ -250,6 +253,20 @@ fn measure_neighbours(options: &sim::run::neighbours::Options) -> ExitCode {
         Err(error) => drop(writeln!(std::io::stderr(), "the measurement has failed: {error}")),
     }
     ExitCode::from(Kind::Liveness.exit_status())
+}
+
+fn measure_large_node(options: &sim::run::large_node::Options) -> ExitCode {
+    let story = if options.trace { whole_story() } else { TraceOutput::Off };
+    match sim::run::large_node::measure(options, story) {
+        Ok(rates) => {
+            say(&rates.to_string());
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            drop(writeln!(std::io::stderr(), "the measurement has failed: {error}"));
+            ExitCode::from(Kind::Liveness.exit_status())
+        }
+    }
 }
 
 fn whole_story() -> TraceOutput {

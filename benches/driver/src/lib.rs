@@ -121,6 +121,8 @@ enum Command {
     /// Goal: no operation of either tenant fails, and the p99 of the modest one is at most twice its p99 alone.
     Neighbours(neighbours::Arguments),
     /// Simulate the reference cluster of 290 disks on a busy evening: a disk, a node and a rack die, and a node is added.
+    ///
+    /// Then simulate one node of 60 disks under full load. Goal: it writes and reads 5 GB/s.
     Rehearsal,
     /// Compare one shard store with fio in the same directory: bandwidth, rates, flushes, latency, starts.
     Store(store::Arguments),
@@ -163,6 +165,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<()> {
             for event in ["disk", "disk-beside-empty", "node", "rack", "growth", "recode"] {
                 run::check(Process::new(&simulator).args(["rehearse", event]))?;
             }
+            run::check(Process::new(&simulator).arg("large-node"))?;
         }
         Command::Object { mebibytes } => {
             let cluster = Cluster::start(&programs()?, &dir.join("cluster"), &[])?;

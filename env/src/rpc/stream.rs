@@ -132,10 +132,19 @@ impl<R: RecvStream> Payload<R> {
     ///
     /// When the stream breaks or ends early.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+        self.next_up_to(usize::MAX).await
+    }
+
+    /// Like [`next`](Self::next), with at most `max_bytes`, which is not 0. The others stay within the window of the connection.
+    ///
+    /// # Errors
+    ///
+    /// When the stream breaks or ends early.
+    pub async fn next_up_to(&mut self, max_bytes: usize) -> Result<Option<Bytes>, Failure> {
         if self.remaining == 0 {
             return Ok(None);
         }
-        let max = usize::try_from(self.remaining).unwrap_or(usize::MAX);
+        let max = usize::try_from(self.remaining).unwrap_or(usize::MAX).min(max_bytes);
         match self.recv.read(max).await {
             Ok(Some(bytes)) => {
                 self.remaining -= bytes.len() as u64;

@@ -134,12 +134,14 @@ impl<E: DaemonEnv> ShardService<E> {
         } else {
             self.admit_writer(&incoming.peer, &name, &store)?
         };
+        let first = self.first_byte(&mut incoming).await?;
         let (writes, clock) = (&self.0.traffic.writes, self.0.env.clock());
         let (party, began) = (Party::of(&incoming.peer, Some(tenant_tag)), clock.now());
         let (mut window, memory) = writes.reserve(&party, incoming.payload.origin(), disk, announced).await?;
         let waited_for_memory = clock.now().since(began);
         let mut shard = NewShard::new(name, epoch, tenant_tag, shard_bytes)?;
         shard = shard.with_code(code).with_hint(call.hint)?;
+        shard.push(&first)?;
         let arrival = async {
             while let Some(bytes) = incoming.payload.next().await? {
                 shard.push(&bytes)?;
@@ -147,10 +149,7 @@ impl<E: DaemonEnv> ShardService<E> {
             Ok::<_, Failure>(())
         };
         // Until the shard has arrived, its share of the memory for payloads is not available to others.
-        clock.timeout(PAYLOAD_WITHIN, arrival).await.map_err(|Elapsed| {
-            let text = format!("the shard did not arrive within {} s", PAYLOAD_WITHIN.as_secs());
-            Failure::new(ErrorCode::DeadlineExceeded, text)
-        })??;
+        self.in_time(arrival).await?;
         window.count_as_moved();
         drop(window);
         let shard = shard.check(&call.block_crc32c)?;
@@ -172,6 +171,22 @@ impl<E: DaemonEnv> ShardService<E> {
         Ok(Answer::new(Reply::WriteShard(acknowledge(&written))))
     }
 
+    /// A shard gets memory only once its bytes have begun to arrive. Until then, it may be stuck behind other shards of its
+    /// connection, which wait for that very memory.
+    async fn first_byte(&self, incoming: &mut Incoming<E>) -> Result<Bytes, Failure> {
+        Ok(self.in_time(incoming.payload.next_up_to(1)).await?.unwrap_or_default())
+    }
+
+    async fn in_time<T: Send>(
+        &self,
+        arrival: impl Future<Output = Result<T, Failure>> + Send,
+    ) -> Result<T, Failure> {
+        self.0.env.clock().timeout(PAYLOAD_WITHIN, arrival).await.map_err(|Elapsed| {
+            let text = format!("the shard did not arrive within {} s", PAYLOAD_WITHIN.as_secs());
+            Failure::new(ErrorCode::DeadlineExceeded, text)
+        })?
+    }
+
     /// Receives a shard from a vault, which [`offer`] judges.
     async fn take_offer(&self, call: wire::WriteShard, mut incoming: Incoming<E>) -> Result<Answer, Failure> {
         let node = &*self.0;
@@ -189,17 +204,16 @@ impl<E: DaemonEnv> ShardService<E> {
         }
 
         let party = Party::of(&incoming.peer, None);
+        let first = self.first_byte(&mut incoming).await?;
         let _memory = node.traffic.writes.reserve(&party, incoming.payload.origin(), disk, announced).await?;
         let arrival = async {
-            let mut bytes = Vec::new();
+            let mut bytes = first.to_vec();
             while let Some(piece) = incoming.payload.next().await? {
                 bytes.extend_from_slice(&piece);
             }
             Ok::<_, Failure>(Bytes::from(bytes))
         };
-        let arrived = node.env.clock().timeout(PAYLOAD_WITHIN, arrival).await;
-        let bytes = arrived
-            .map_err(|Elapsed| Failure::new(ErrorCode::DeadlineExceeded, "the shard did not arrive"))??;
+        let bytes = self.in_time(arrival).await?;
         codec::verify_blocks(&bytes, 0, &call.block_crc32c)
             .map_err(|error| Failure::new(ErrorCode::ChecksumMismatch, error.to_string()))?;
 

@@ -18,6 +18,7 @@ mod attack;
 mod byzantine;
 mod disasters;
 mod incident;
+pub mod large_node;
 pub mod neighbours;
 mod options;
 mod recode;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proto::{ByteSize, wire};
+use sim::run::large_node;
 use sim::run::rehearsal::{Event, Rehearsal, rehearse};
 use sim::world::cluster::{BUCKET, Cluster, TENANT, index_of};
 use sim::world::plan::{NodePlan, Plan};
@@ -164,5 +165,17 @@ fn a_small_rehearsal() {
             findings.before[0].percentile(50) > Duration::from_millis(20),
             "a put of 18 MB takes time: {findings}"
         );
+    }
+}
+
+/// Clients send far more shards than the node has memory for. Those that wait must not block those that hold the memory.
+#[test]
+fn an_overloaded_node_keeps_its_disks_busy() {
+    for shard_kib in [1024, 4096] {
+        let options =
+            large_node::Options { disks: 12, shard_kib, object_kib: 32_768, streams: 48, trace: false };
+        let rates = large_node::measure(&options, simhost::TraceOutput::Off).unwrap();
+        println!("shards of {shard_kib} KiB: {rates}");
+        assert!(rates.written_bytes_per_s.min(rates.read_bytes_per_s) > 12 * 60_000_000, "{rates}");
     }
 }

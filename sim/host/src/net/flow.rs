@@ -14,6 +14,8 @@ use super::wait::{STALLED, Wakes};
 const STREAMS_MAX: u64 = 256;
 /// The most unread bytes of all streams in one direction, as `os` configures quinn.
 const CONNECTION_WINDOW_BYTES: u64 = 16 << 20;
+/// Over TCP, `os` leaves this much of that window to the streams that the peer is reading.
+const RESERVED_BYTES: u64 = 4 << 20;
 
 /// The remaining bytes of a write.
 pub(super) struct Writing {
@@ -86,6 +88,7 @@ impl Conn {
         context: &Context<'_>,
     ) -> Poll<Result<(), NetError>> {
         let now = self.world().now();
+        let has_tcp = self.network().has_tcp();
         let mut wakes = Wakes::new();
         let mut state = self.state();
         if let Some(error) = state.ends[side.index()].loss(now) {
@@ -100,8 +103,14 @@ impl Conn {
                 return Poll::Ready(Err(NetError::Reset));
             }
             let end = &mut ends[side.index()];
-            let of_all = CONNECTION_WINDOW_BYTES.saturating_sub(end.unread);
-            let room = pipe.room(now).min(of_all);
+            let frame = pipe.room(now).min(writing.rest.len() as u64);
+            let mut of_all = CONNECTION_WINDOW_BYTES.saturating_sub(end.unread);
+            let reserved = if pipe.has_credit() { 0 } else { RESERVED_BYTES };
+            // TCP sends whole frames, and QUIC whatever fits.
+            if has_tcp && frame + reserved > of_all {
+                of_all = 0;
+            }
+            let room = frame.min(of_all);
             if room == 0 {
                 if of_all == 0 && !end.starved.contains(&stream) {
                     end.starved.push(stream);
@@ -111,7 +120,7 @@ impl Conn {
             }
             // This is dropped after the lock is released.
             wakes.spare(pipe.writer.take());
-            let room = usize::try_from(room).unwrap_or(usize::MAX).min(writing.rest.len());
+            let room = usize::try_from(room).unwrap_or(usize::MAX);
             let room = if writing.split { self.network().cut_point(room) } else { room };
             writing.split = false;
             let piece = writing.rest.split_to(room);

@@ -107,9 +107,14 @@ impl Network {
         lock(&self.wire).faults = faults;
     }
 
-    /// Sets whether the machine of a dead process closes its connections and refuses new ones, as it does with TCP.
+    /// Sets whether connections behave as with TCP: the machine of a dead process closes them and refuses new ones, and unread
+    /// streams leave a part of the window free.
     pub fn set_tcp(&self, has_tcp: bool) {
         lock(&self.wire).has_tcp = has_tcp;
+    }
+
+    pub(super) fn has_tcp(&self) -> bool {
+        lock(&self.wire).has_tcp
     }
 
     /// Limits the rate at which a host sends, and the rate at which it receives.
@@ -235,7 +240,7 @@ impl Network {
     /// Handles the death of a process. Its peers notice it after the idle timeout, when its successor listens, or when its
     /// machine closes the TCP connections.
     pub(crate) fn host_died(&self, world: &World, host: HostId, death: Death) {
-        let kernel_answers = lock(&self.wire).has_tcp && death == Death::Process;
+        let kernel_answers = self.has_tcp() && death == Death::Process;
         {
             let mut registry = lock(&self.registry);
             registry.pauses.remove(&host);

@@ -88,6 +88,11 @@ impl Pipe {
         self.limit - self.sent
     }
 
+    /// Returns true if the writer has got a credit, and so knows that the reader has begun.
+    pub(super) fn has_credit(&self) -> bool {
+        self.limit > WINDOW_BYTES
+    }
+
     /// The next time at which the writer receives a credit or a stop.
     pub(super) fn news_for_writer(&self) -> Duration {
         let credit = self.credits.front().map_or(STALLED, |(at, _)| *at);

@@ -20,8 +20,7 @@ use crate::net::transport::{RECEIVE_WINDOW_BYTES, STREAM_RECEIVE_WINDOW_BYTES, S
 const FRAME_COST_BYTES: u32 = 128;
 /// Credit is returned once this fraction of a window is free.
 const CREDIT_FRACTION: u32 = 16;
-/// A write leaves this much of the connection's window to older streams that wait. A node reads shards in the order of their
-/// streams, as its memory allows. If later shards filled the window, the shard that it waits for would never come.
+/// This much of the connection's window lets a stream advance: a frame, and the credit that the peer has not returned yet.
 const RESERVED_BYTES: u32 = PAYLOAD_BYTES_MAX + FRAME_COST_BYTES + RECEIVE_WINDOW_BYTES / CREDIT_FRACTION;
 
 /// The receiver's account of a limit on bytes or streams.
@@ -68,6 +67,8 @@ impl Window {
 struct Sending {
     /// Bytes for which the peer has not returned credit.
     unread: u32,
+    /// The peer has returned credit, so it is reading this stream.
+    is_read: bool,
     is_stopped: bool,
     writer: Option<Waker>,
 }
@@ -158,8 +159,15 @@ impl Streams {
     pub(super) fn write(&mut self, id: u64, bytes: &mut Bytes, waker: &Waker) -> Poll<Result<(), NetError>> {
         self.check()?;
         let stream = self.sending.get_mut(&id).filter(|stream| !stream.is_stopped).ok_or(NetError::Reset)?;
-        let reserved =
-            if self.waiting.first().is_some_and(|oldest| *oldest < id) { RESERVED_BYTES } else { 0 };
+        // A node leaves shards unread until it has memory for them. If they filled the window, the shards that hold this memory
+        // would never end. Nodes before 0.5.0 may also give it to the oldest stream before any of its bytes have come.
+        let reserved = if stream.is_read {
+            0
+        } else if self.waiting.first().is_none_or(|oldest| id <= *oldest) {
+            RESERVED_BYTES
+        } else {
+            2 * RESERVED_BYTES
+        };
         while !bytes.is_empty() {
             let frame = Frame::carrying(Kind::Data, id, bytes, STREAM_RECEIVE_WINDOW_BYTES - stream.unread);
             if frame.value == 0 || self.queued + self.unread + cost(&frame) + reserved > RECEIVE_WINDOW_BYTES
@@ -322,6 +330,7 @@ impl Streams {
             Kind::StreamCredit => {
                 if let Some(stream) = self.sending.get_mut(&id) {
                     stream.unread = credited(stream.unread)?;
+                    stream.is_read = true;
                     wake(&mut stream.writer);
                 }
             }

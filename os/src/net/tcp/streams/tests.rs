@@ -171,3 +171,26 @@ fn later_streams_leave_room_for_the_oldest() {
         assert!(models.iter().all(|(_, model)| model.read == length), "shards of {length} bytes are stuck");
     }
 }
+
+/// A node has memory for one long shard, and for none of the older and later ones, which fill the window as far as they may.
+#[test]
+fn unread_streams_leave_room_for_one_that_is_read() {
+    const LENGTH: usize = 4 << 20;
+    const ADMITTED: usize = 5;
+    let (mut client, mut server) = (Streams::new(Side::Client), Streams::new(Side::Server));
+    let mut models: Vec<_> = (0..60).map(|_| (client.open().unwrap(), Model::default())).collect();
+    for _ in 0..2000 {
+        for (id, model) in &mut models {
+            model.written += write(&mut client, *id, model.written, LENGTH - model.written);
+        }
+        while deliver(&mut client, &mut server) {}
+        let (id, model) = &mut models[ADMITTED];
+        model.read(&mut server, *id, usize::MAX);
+        while deliver(&mut server, &mut client) {}
+        // The other writers are the first to learn of the new credit.
+        for (id, model) in &mut models[ADMITTED + 1..] {
+            model.written += write(&mut client, *id, model.written, LENGTH - model.written);
+        }
+    }
+    assert_eq!(models[ADMITTED].1.read, LENGTH);
+}
