@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::Site;
 
 /// The share of the disks' time that a repair gets. Clients take some, and donors are never evenly busy.
-const DISK_SHARE: f64 = 0.62;
+const DISK_SHARE: f64 = 0.45;
 /// The share of the network that a repair or a restore gets.
 pub(crate) const NETWORK_SHARE: f64 = 0.8;
 /// The share of a run's further shards that do not follow the previous one on their donor.
