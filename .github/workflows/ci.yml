@@ -25,7 +25,7 @@ jobs:
     runs-on: ${{ vars.CADOLE_RUNNER || 'ubuntu-24.04' }}
     timeout-minutes: 350
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests need namespaces, FUSE, io_uring, and loop devices that appear after the start.
       options: --privileged --volume /dev:/dev
     env:
@@ -45,6 +45,9 @@ jobs:
           git config --global --add safe.directory '*'
           rustup component add clippy rustfmt
           mkdir -p "$CADOLE_RELEASED"
+      - uses: actions/setup-node@v4
+        with:
+          node-version-file: tests/portal/package.json
       # It provides a prebuilt RocksDB, MinIO and actionlint.
       - uses: mamba-org/setup-micromamba@v2
 

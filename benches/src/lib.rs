@@ -7,3 +7,6 @@ pub mod bare;
 pub mod counted;
 pub mod metadata;
 pub mod shards;
+
+// Only the benches use it. The manifest says why it is a dependency of the library.
+use criterion as _;

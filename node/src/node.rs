@@ -85,7 +85,7 @@ impl<E: DaemonEnv> Node<E> {
         let loss = match error {
             StoreError::Damaged { .. } => Some(Loss::Damaged),
             // The metadata service ignores extents that were deleted or never committed.
-            StoreError::NoSuchShard(_) => Some(Loss::Absent).filter(|_| should_be_there()),
+            StoreError::NoSuchShard(_) => should_be_there().then_some(Loss::Absent),
             _ => None,
         };
         if loss.is_some_and(|loss| !self.repair.lost.push(disk, shard, loss)) {

@@ -360,6 +360,7 @@ fn library() -> (&'static [SupportedCipherSuite], CryptoProvider) {
 
 /// The ciphers, and the provider of everything else.
 #[cfg(not(feature = "aws-lc"))]
+#[allow(deprecated, reason = "a service that wants a post-quantum key exchange selects the feature `aws-lc`")]
 fn library() -> (&'static [SupportedCipherSuite], CryptoProvider) {
     use rustls::crypto::ring;
     (ring::DEFAULT_CIPHER_SUITES, ring::default_provider())

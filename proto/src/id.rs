@@ -44,59 +44,73 @@ macro_rules! number_id {
 
 number_id!(
     /// A metadata server and its Raft id. Never reused after removal.
-    MetaId(u64), "meta-"
+    MetaId(u64),
+    "meta-"
 );
 number_id!(
     /// A storage node, as named in its certificate.
-    NodeId(u32), "node-"
+    NodeId(u32),
+    "node-"
 );
 number_id!(
     /// A disk. The metadata service assigns the id at registration; 0 means none.
-    DiskId(u32), "disk-"
+    DiskId(u32),
+    "disk-"
 );
 number_id!(
     /// A placement group.
-    GroupId(u32), "group-"
+    GroupId(u32),
+    "group-"
 );
 number_id!(
     /// An erasure-code profile.
-    ProfileId(u32), "profile-"
+    ProfileId(u32),
+    "profile-"
 );
 number_id!(
     /// A tenant.
-    TenantId(u32), "tenant-"
+    TenantId(u32),
+    "tenant-"
 );
 number_id!(
     /// A bucket, unique over all tenants.
-    BucketId(u32), "bucket-"
+    BucketId(u32),
+    "bucket-"
 );
 number_id!(
     /// A long-running task of an operator. Never reused.
-    TaskId(u32), "task-"
+    TaskId(u32),
+    "task-"
 );
 number_id!(
     /// A version of an object. Grows with every change of the cluster.
-    Version(u64), "version-"
+    Version(u64),
+    "version-"
 );
 number_id!(
     /// A group's epoch. Raised whenever the group's slots change.
-    Epoch(u64), "epoch-"
+    Epoch(u64),
+    "epoch-"
 );
 number_id!(
     /// Index of a stripe in its extent, from 0.
-    StripeIndex(u32), "stripe-"
+    StripeIndex(u32),
+    "stripe-"
 );
 number_id!(
     /// Index of a shard in its stripe, from 0: `0..k` are data, `k..k + m` parity.
-    SlotIndex(u8), "slot-"
+    SlotIndex(u8),
+    "slot-"
 );
 number_id!(
     /// Raised at each start of a daemon, to distinguish the process from its predecessors.
-    Incarnation(u64), "incarnation-"
+    Incarnation(u64),
+    "incarnation-"
 );
 number_id!(
     /// A part of the metadata key space. Always 0 until the object index is split.
-    PartitionId(u16), "partition-"
+    PartitionId(u16),
+    "partition-"
 );
 
 macro_rules! wide_id {

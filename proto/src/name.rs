@@ -78,27 +78,33 @@ macro_rules! name {
 
 name!(
     /// A tenant: 1 to 63 of `a-z 0-9 - .`, beginning and ending with a letter or digit.
-    TenantName, "tenant"
+    TenantName,
+    "tenant"
 );
 name!(
     /// A bucket; the same rule.
-    BucketName, "bucket"
+    BucketName,
+    "bucket"
 );
 name!(
     /// A profile; the same rule.
-    ProfileName, "profile"
+    ProfileName,
+    "profile"
 );
 name!(
     /// A rack, site or disk; the same rule.
-    Label, "rack, site or disk"
+    Label,
+    "rack, site or disk"
 );
 name!(
     /// A gateway; the same rule.
-    GatewayName, "gateway"
+    GatewayName,
+    "gateway"
 );
 name!(
     /// An operator, as the certificate names the person; the same rule.
-    OperatorName, "operator"
+    OperatorName,
+    "operator"
 );
 
 /// The key of an object: 1 to 1024 bytes of UTF-8 without NUL.

@@ -6,6 +6,7 @@
 const fs = require("node:fs");
 const https = require("node:https");
 const { text } = require("node:stream/consumers");
+const { Provider } = require("oidc-provider");
 
 const settings = JSON.parse(fs.readFileSync("provider.json"));
 const page = (body) => `<!doctype html><html lang="en"><title>Provider</title>${body}`;
@@ -30,35 +31,33 @@ async function logIn(provider, context) {
   context.redirect(await provider.interactionResult(context.req, context.res, { login, consent }));
 }
 
-import(require.resolve("oidc-provider")).then(({ default: Provider }) => {
-  const logoutSource = (context, form) => {
-    context.body = page(`${form}<button form="op.logoutForm" name="logout" value="yes">Log out</button>`);
-  };
-  const provider = new Provider(settings.issuer, {
-    clients: [settings.client],
-    jwks: { keys: settings.keys },
-    acrValues: ["password", settings.acr],
-    claims: { email: ["email"] },
-    cookies: { keys: ["only for tests"] },
-    pkce: { required: () => settings.pkce },
-    features: {
-      claimsParameter: { enabled: true },
-      devInteractions: { enabled: false },
-      jwtUserinfo: { enabled: true },
-      rpInitiatedLogout: { logoutSource },
-    },
-    findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, email: `${sub}@example.org` }) }),
-    renderError: (context, error) => (context.body = error),
-  });
-  provider.use(async (context, next) => {
-    if (context.path.startsWith("/interaction/")) {
-      return context.method === "POST" ? logIn(provider, context) : (context.body = page(LOGIN));
-    }
-    await next();
-    if (context.path === "/token" && context.status === 200) context.body.id_token = take("next-token") ?? context.body.id_token;
-    if (context.path === "/me") context.body = take("next-userinfo") ?? context.body;
-  });
-  const { hostname, port } = new URL(settings.issuer);
-  const files = { key: fs.readFileSync("web.key"), cert: fs.readFileSync("web.crt") };
-  https.createServer(files, provider.callback()).listen(port, hostname);
+const logoutSource = (context, form) => {
+  context.body = page(`${form}<button form="op.logoutForm" name="logout" value="yes">Log out</button>`);
+};
+const provider = new Provider(settings.issuer, {
+  clients: [settings.client],
+  jwks: { keys: settings.keys },
+  acrValues: ["password", settings.acr],
+  claims: { email: ["email"] },
+  cookies: { keys: ["only for tests"] },
+  pkce: { required: () => settings.pkce },
+  features: {
+    claimsParameter: { enabled: true },
+    devInteractions: { enabled: false },
+    jwtUserinfo: { enabled: true },
+    rpInitiatedLogout: { logoutSource },
+  },
+  findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, email: `${sub}@example.org` }) }),
+  renderError: (context, error) => (context.body = error),
 });
+provider.use(async (context, next) => {
+  if (context.path.startsWith("/interaction/")) {
+    return context.method === "POST" ? logIn(provider, context) : (context.body = page(LOGIN));
+  }
+  await next();
+  if (context.path === "/token" && context.status === 200) context.body.id_token = take("next-token") ?? context.body.id_token;
+  if (context.path === "/me") context.body = take("next-userinfo") ?? context.body;
+});
+const { hostname, port } = new URL(settings.issuer);
+const files = { key: fs.readFileSync("web.key"), cert: fs.readFileSync("web.crt") };
+https.createServer(files, provider.callback()).listen(port, hostname);

@@ -29,6 +29,9 @@ pub mod scratch;
 pub mod shards;
 mod watchdog;
 
+// Only the tests use these. The manifest says why they are dependencies of the library.
+use {axum as _, cadole_test as _};
+
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 

@@ -8,8 +8,9 @@ use rustix::process::{Pid, Signal, kill_process};
 /// The path of the binary `name` from the same build as this test.
 pub fn path(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("this test's own path");
-    // target/debug/deps/objects-0123 lies two levels below target/debug/cadoled.
-    let program = test.parent().and_then(Path::parent).expect("a target directory").join(name);
+    // Tests lie below target/debug/build, and the programs beside that directory.
+    let build = test.ancestors().find(|dir| dir.ends_with("build")).expect("cargo's build directory");
+    let program = build.with_file_name(name);
     assert!(
         program.exists(),
         "{} is missing: build the programs first, as `cargo xtask test` does",

@@ -291,10 +291,9 @@ impl<E: Env> Repair<E> {
                     is_right &= etag.update(stripe.clone()).is_ok();
                 }
                 if target.present.is_some() {
-                    target.verified.push((
-                        Digest::of_bytes(&stripe),
-                        Some(stripe).filter(|_| object.size <= HELD_BYTES_MAX),
-                    ));
+                    target
+                        .verified
+                        .push((Digest::of_bytes(&stripe), (object.size <= HELD_BYTES_MAX).then_some(stripe)));
                 }
             }
         }

@@ -138,7 +138,7 @@ fn build_planted(target: &Path, dir: &Path) -> anyhow::Result<()> {
         format!("--manifest-path={}/Cargo.toml", copy.display()),
         format!("--target-dir={}", target.display()),
     ];
-    let mut build = vec!["build", "--workspace", run::ANY_COMPILER, &places[0], &places[1]];
+    let mut build = vec!["build", "--workspace", &places[0], &places[1]];
     // With other settings, cargo keeps the planted crates and their dependents apart from the correct ones.
     build.extend([
         "--config=profile.dev.package.cadole-os.codegen-units=16",

@@ -90,7 +90,7 @@ impl Filesystem for Files {
         reply.attr(&FOR_LONG, &self.attributes(inode));
     }
 
-    fn open(&self, _: &fuser::Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &fuser::Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
         reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO | FopenFlags::FOPEN_PARALLEL_DIRECT_WRITES);
     }
 
@@ -146,7 +146,7 @@ impl Filesystem for Files {
         _: FileHandle,
         offset: u64,
         length: u64,
-        _: i32,
+        _: fuser::FallocateFlags,
         reply: ReplyEmpty,
     ) {
         let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;

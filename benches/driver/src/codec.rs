@@ -18,8 +18,7 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     println!("{}", machine());
-    // One library declares a newer compiler than it needs.
-    let manifest = ["--manifest-path", "benches/codec/Cargo.toml", "--ignore-rust-version"];
+    let manifest = ["--manifest-path", "benches/codec/Cargo.toml"];
     let mut cargo = vec!["run", "--release", "--quiet"];
     cargo.extend(manifest);
     if arguments.scalar {

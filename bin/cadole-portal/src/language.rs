@@ -4,7 +4,7 @@
 //! user's language `l`.
 
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
@@ -90,7 +90,7 @@ impl Language {
         }
     }
 
-    pub(crate) fn date(self, time: &Zoned) -> String {
+    pub(crate) fn date(self, time: &ZonedDateTime) -> String {
         let months = self.pick(
             "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec",
             "janv. févr. mars avr. mai juin juil. août sept. oct. nov. déc.",
@@ -101,15 +101,15 @@ impl Language {
     }
 
     /// A date and a time with its seconds, which matter for a restore.
-    pub(crate) fn time(self, time: &Zoned) -> String {
+    pub(crate) fn time(self, time: &ZonedDateTime) -> String {
         format!("{} {}\u{a0}{}", self.date(time), self.pick("at", "à"), time.strftime("%T"))
     }
 }
 
 /// The local time for milliseconds since 1970. A time after the year 9999 is shown as that year.
-pub(crate) fn zoned(time_ms: u64, zone: &TimeZone) -> Zoned {
+pub(crate) fn zoned(time_ms: u64, zone: &TimeZone) -> ZonedDateTime {
     let time = i64::try_from(time_ms).ok().and_then(|time_ms| Timestamp::from_millisecond(time_ms).ok());
-    time.unwrap_or(Timestamp::MAX).to_zoned(zone.clone())
+    time.unwrap_or(Timestamp::MAX).to_zoned_datetime(zone.clone())
 }
 
 #[cfg(test)]

@@ -22,13 +22,14 @@ pub(crate) async fn follow(config: &Power, disks: usize, report: impl Fn(wire::P
         })
         .await
         else {
-            // The runtime is shutting down.
-            return std::future::pending().await;
+            break;
         };
         sensors = returned;
         report(complete(config, disks, measured));
         tokio::time::sleep(READ_EVERY).await;
     }
+    // The runtime is shutting down.
+    std::future::pending().await
 }
 
 /// Adds the model of the parts that were not measured.

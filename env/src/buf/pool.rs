@@ -76,7 +76,7 @@ impl Class {
         let mut free = self.free.lock();
         let free = free.get_or_insert_with(|| self.make());
         let spend = |left: usize| left.checked_sub(self.slab_bytes);
-        if free.is_empty() && GROWTH_BYTES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok() {
+        if free.is_empty() && GROWTH_BYTES.try_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok() {
             *free = self.make();
         }
         free.pop()

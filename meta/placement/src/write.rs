@@ -39,7 +39,7 @@ pub fn pick_for_write(
     let Some(writable) = map.writable(profile) else { return Vec::new() };
     let refuses = map.profiles().get(&profile).is_none_or(|profile| profile.refuse_below_policy());
     let mut picked = Vec::new();
-    let below = Some(&writable.below).filter(|_| !refuses);
+    let below = (!refuses).then_some(&writable.below);
     let sets = [Some(&writable.legal), Some(&writable.leaving), below];
     for set in sets.into_iter().flatten() {
         search(map, set, avoid, limit, spread, &mut picked);

@@ -126,7 +126,10 @@ impl Page<'_> {
     /// `2026-12-25 19:10 CET`. Tenants read local times in the portal, and tell them on the phone.
     fn time(&self, time_ms: u64) -> String {
         let time = i64::try_from(time_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-        time.unwrap_or(jiff::Timestamp::MAX).to_zoned(self.zone.clone()).strftime("%F %R %Z").to_string()
+        time.unwrap_or(jiff::Timestamp::MAX)
+            .to_zoned_datetime(self.zone.clone())
+            .strftime("%F %R %Z")
+            .to_string()
     }
 
     fn has(&self, codes: &[&str]) -> bool {

@@ -114,7 +114,7 @@ async fn compare<E: DaemonEnv>(
 ) -> Result<Compared, Failure> {
     let slots = (0_u8..).map(SlotIndex).zip(&placement.places);
     let asked = slots.map(|(slot, place)| {
-        let at = Some(&place.at).filter(|_| place.may_have_all(Some(disk)));
+        let at = place.may_have_all(Some(disk)).then_some(&place.at);
         fetch(node, at, ShardName { slot, ..name }, shard_bytes)
     });
     let answers = join_all(asked).await;

@@ -62,7 +62,7 @@ impl Tombstone {
         bytes
     }
 
-    fn parse(bytes: &[u8]) -> Result<Self, RecordProblem> {
+    fn parse(bytes: &[u8; TOMBSTONE_BYTES]) -> Result<Self, RecordProblem> {
         let name = ShardName {
             extent: ExtentId(u128::from_be_bytes(array(bytes, 0))),
             group: GroupId(u32::from_le_bytes(array(bytes, 16))),
@@ -111,7 +111,7 @@ pub(crate) fn encode_tombstones(tombstones: &[Tombstone], payload: &mut [u8]) ->
         payload.len()
     );
     payload.fill(0);
-    for (tombstone, bytes) in tombstones.iter().zip(payload.chunks_exact_mut(TOMBSTONE_BYTES)) {
+    for (tombstone, bytes) in tombstones.iter().zip(payload.as_chunks_mut::<TOMBSTONE_BYTES>().0) {
         let checked = tombstone.check();
         assert!(checked.is_ok(), "tombstone of {}: {checked:?}", tombstone.name);
         bytes.copy_from_slice(&tombstone.to_bytes());
@@ -136,7 +136,7 @@ pub(crate) fn decode_tombstones(
     if found != crc {
         return Err(BlockProblem::Checksum { expected: crc, found }.into());
     }
-    payload.chunks_exact(TOMBSTONE_BYTES).take(count).map(Tombstone::parse).collect()
+    payload.as_chunks().0.iter().take(count).map(Tombstone::parse).collect()
 }
 
 fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {

@@ -389,8 +389,8 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_arm(&mut self, arm: &'ast Arm) {
-        if let Some((_, guard)) = &arm.guard {
-            self.condition(guard);
+        if let syn::Pat::Guard(pattern) = &arm.pat {
+            self.condition(&pattern.guard);
         }
         match &*arm.body {
             Expr::Block(block) if block.label.is_none() => self.branch(&block.block),

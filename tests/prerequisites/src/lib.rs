@@ -84,7 +84,7 @@ impl Prerequisite {
             Self::Simd => "use a processor with GFNI and AVX-512, or an emulator (docs/internals/testing.md)",
             Self::Advisories => "install cargo-deny, and type `cargo deny fetch db`",
             Self::Minio => "put `micromamba` on PATH",
-            Self::RustdocJson => "use Rust 1.95, or raise the version of `public-api` in Cargo.toml",
+            Self::RustdocJson => "use Rust 1.100, or raise the version of `public-api` in Cargo.toml",
         }
     }
 

@@ -205,7 +205,7 @@ impl Filesystem for Served {
         reply.attr(&FOR_LONG, &self.about(inode));
     }
 
-    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
         let flags = FopenFlags::FOPEN_DIRECT_IO | FopenFlags::FOPEN_PARALLEL_DIRECT_WRITES;
         reply.opened(FileHandle(0), flags);
     }
@@ -254,7 +254,7 @@ impl Filesystem for Served {
         _: FileHandle,
         offset: u64,
         length: u64,
-        _: i32,
+        _: fuser::FallocateFlags,
         reply: ReplyEmpty,
     ) {
         static ZEROS: [u8; 64 << 10] = [0; 64 << 10];

@@ -34,7 +34,7 @@ struct Profile {
 ///
 /// When a test does not compile.
 pub(crate) fn build(targets: &[&str]) -> anyhow::Result<Vec<Program>> {
-    let build = [&["test", "--no-run", run::ANY_COMPILER], targets].concat();
+    let build = [&["test", "--no-run"], targets].concat();
     run::cargo(&build, &[])?;
     // Everything is already compiled, so this command only prints the paths of the programs.
     let mut again = run::cargo_command();

@@ -186,7 +186,7 @@ fn numbered(name: &str, count: u32) -> impl Iterator<Item = String> {
 
 fn rustdoc() -> anyhow::Result<Command> {
     let mut cargo = run::cargo_command();
-    cargo.args(["doc", "--workspace", run::ANY_COMPILER, "--no-deps", "--all-features", "--keep-going"]);
+    cargo.args(["doc", "--workspace", "--no-deps", "--all-features", "--keep-going"]);
     rocksdb::lend_compiler(cargo.env("RUSTDOCFLAGS", "-D warnings"));
     Ok(cargo)
 }
@@ -195,7 +195,7 @@ fn rustdoc() -> anyhow::Result<Command> {
 fn check_alone(program: &str) -> anyhow::Result<Command> {
     let package = run::package_of(program).with_context(|| format!("{program} has no package"))?;
     let mut cargo = run::cargo_command();
-    rocksdb::lend_compiler(cargo.args(["check", "--package", package, run::ANY_COMPILER]));
+    rocksdb::lend_compiler(cargo.args(["check", "--package", package]));
     Ok(cargo)
 }
 

@@ -69,7 +69,7 @@ impl Records {
 
     pub(super) fn table<'a>(&self, jobs: impl Iterator<Item = &'a str>) -> Table {
         let mut table = Table::new();
-        table.load_preset(presets::NOTHING).set_header([
+        table.load_style(presets::NOTHING).set_header([
             "job",
             "last pass",
             "commit",

@@ -76,9 +76,8 @@ const BUNDLED: [Bundled; 3] = [
         name: "mimalloc",
         project: "microsoft/mimalloc",
         license: "MIT",
-        // The crate also has version 2, behind a feature that Cadole does not select.
-        license_files: &["c_src/mimalloc/v3/LICENSE"],
-        header: "c_src/mimalloc/v3/include/mimalloc.h",
+        license_files: &["mimalloc/LICENSE"],
+        header: "mimalloc/include/mimalloc.h",
         version: |header| {
             let number: u32 = defined(header, "MI_MALLOC_VERSION")?.parse().ok()?;
             Some(format!("{}.{}.{}", number / 10_000, number / 100 % 100, number % 100))

@@ -105,7 +105,7 @@ fn compile(release: &Release, work: &Path) -> anyhow::Result<PathBuf> {
 
     let target = work.join("target");
     let mut cargo = run::cargo_command();
-    cargo.args(["build", "--locked", "--workspace", run::ANY_COMPILER, "--target-dir"]).arg(&target);
+    cargo.args(["build", "--locked", "--workspace", "--target-dir"]).arg(&target);
     for (program, since_level) in PROGRAMS {
         if release.level >= since_level {
             cargo.args(["--bin", program]);

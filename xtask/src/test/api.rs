@@ -88,7 +88,7 @@ fn write_json(workspace: &Workspace, bin: &Path) -> anyhow::Result<()> {
     fs::set_permissions(&rustdoc, fs::Permissions::from_mode(0o755))?;
     let mut packages = workspace.feature_arguments();
     packages.extend(PUBLIC.map(|name| format!("--package={name}")));
-    let mut arguments = vec!["doc", run::ANY_COMPILER, "--lib", "--no-deps", "--all-features", "--quiet"];
+    let mut arguments = vec!["doc", "--lib", "--no-deps", "--all-features", "--quiet"];
     arguments.extend(packages.iter().map(String::as_str));
     let variables = [
         ("RUSTDOC", &*rustdoc.to_string_lossy()),

@@ -12,10 +12,9 @@ use support::{run, tools};
 
 use super::workspace::Workspace;
 
-/// The newest version of `cargo deny` that supports the workspace's oldest compiler.
-const DENY_VERSION: &str = "0.20.2";
-/// Later versions of `cargo machete` need a newer compiler.
-const MACHETE_VERSION: &str = "0.9.2";
+/// The versions that are compiled where the tools are neither installed nor available from conda-forge.
+const DENY_VERSION: &str = "0.22.3";
+const MACHETE_VERSION: &str = "0.10.1";
 
 /// Checks all dependencies, and returns a line if the check of advisories was skipped.
 ///

@@ -73,7 +73,7 @@ fn everything(times: &mut Times, skipped: &mut Vec<String>) -> anyhow::Result<()
     skipped.extend(times.step("public API", api::check)?);
     let all = Selection::all().with(prerequisites::PYTHON_TESTS, "");
     let mut nextest = times.step("build tests, programs and services", || all.prepare(false))?;
-    let examples = ["test", "--workspace", run::ANY_COMPILER, "--doc", "--quiet"];
+    let examples = ["test", "--workspace", "--doc", "--quiet"];
     times.step("examples in the documentation", || run::cargo(&examples, &[]))?;
     times.step("tests, simulator, chaos", || selection::run(&mut nextest, skipped))?;
     skipped.extend(times.step("booted machines", crate::machines::check)?);
@@ -90,6 +90,6 @@ fn format() -> anyhow::Result<()> {
 
 /// Cargo checks only the changed crates and their dependents again.
 fn clippy() -> anyhow::Result<()> {
-    let all = ["clippy", "--workspace", run::ANY_COMPILER, "--all-targets", "--all-features", "--keep-going"];
+    let all = ["clippy", "--workspace", "--all-targets", "--all-features", "--keep-going"];
     run::cargo(&[&all[..], &["--", "-D", "warnings"]].concat(), &[])
 }

@@ -21,15 +21,11 @@ const NEEDS: [(&str, Provide); 15] = [
     }),
     ("clusters::{monitoring,portal,s3}", |_| install([&packages::BROWSER])),
     ("clusters::{encryption,monitoring,portal,released,s3,vault}", |_| install([&packages::OPENSSL])),
-    ("clusters::portal", |bin| {
-        install([&packages::PORTAL, &packages::NODE]).and_then(|()| tools::link_portal_modules(bin))
-    }),
+    ("clusters::portal", |bin| install([&packages::PORTAL]).and_then(|()| tools::link_portal_modules(bin))),
     ("clusters::systemd", |_| install([&packages::SYSTEMD])),
     ("clusters::{init,monitoring,s3}", tools::link_servers),
     ("clusters::s3::{buckets_are_imported,long_imports}", tools::link_minio),
-    ("clusters::s3::more_programs", |_| {
-        install([&packages::NODE, &packages::HAPROXY, &packages::PGBACKREST])
-    }),
+    ("clusters::s3::more_programs", |_| install([&packages::HAPROXY, &packages::PGBACKREST])),
     ("clusters::s3::more_programs", tools::link_s3_clients),
     ("clusters::s3::programs_prune", |_| install([&packages::PGBACKREST, &packages::SKOPEO])),
     ("clusters::s3::programs_prune", tools::link_applications),

@@ -15,7 +15,7 @@ use super::workspace::{REAL, Workspace};
 use crate::release::folder;
 
 /// The version that is compiled if nextest is neither installed nor at hand from conda-forge.
-const NEXTEST_VERSION: &str = "0.9.143";
+const NEXTEST_VERSION: &str = "0.9.155";
 
 /// Tests that are not compiled yet.
 #[derive(Clone)]
@@ -134,15 +134,7 @@ impl Selection {
 
     fn nextest(&self, verb: &str) -> anyhow::Result<Command> {
         let mut command = run::command_beside_cargo(tools::of_cargo("cargo-nextest", NEXTEST_VERSION)?);
-        command.args([
-            "nextest",
-            verb,
-            run::ANY_COMPILER,
-            "--profile",
-            self.profile,
-            "--filterset",
-            &self.filterset,
-        ]);
+        command.args(["nextest", verb, "--profile", self.profile, "--filterset", &self.filterset]);
         command.args(&self.cargo).envs(self.variables.iter().cloned());
         Ok(command)
     }

@@ -57,12 +57,6 @@ pub const PORTAL: Need = Need {
     },
     packages: &["chromium-driver", "python3-selenium", "python3-cryptography", "php-cli", "tzdata"],
 };
-/// For the tests that run JavaScript.
-pub const NODE: Need = Need {
-    what: "Node.js and npm, for the OpenID provider and the SDK for JavaScript",
-    present: || is_packaged("node") && runs("npm"),
-    packages: &["nodejs", "npm"],
-};
 /// For the tests of HTTPS.
 pub const OPENSSL: Need = Need {
     what: "openssl, which makes certificates for tests of HTTPS",
@@ -137,16 +131,7 @@ pub fn ensure_compilers() -> anyhow::Result<()> {
 ///
 /// As [`ensure_compilers`].
 pub fn ensure() -> anyhow::Result<()> {
-    install(COMPILERS.iter().chain([
-        &ZSTD,
-        &PIP,
-        &S3_CLIENTS,
-        &BROWSER,
-        &PORTAL,
-        &NODE,
-        &OPENSSL,
-        &SYSTEMD,
-    ]))?;
+    install(COMPILERS.iter().chain([&ZSTD, &PIP, &S3_CLIENTS, &BROWSER, &PORTAL, &OPENSSL, &SYSTEMD]))?;
     ensure_for_root()
 }
 

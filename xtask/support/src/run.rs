@@ -102,9 +102,6 @@ pub const PACKAGED: [&[&str]; 2] = [&INSTALLED, &[CHAOS]];
 /// The program that configures and starts the daemons of test clusters.
 pub const LAUNCHER: &str = "cadole-launcher";
 
-/// The library of the S3 gateway declares a newer compiler than it needs.
-pub const ANY_COMPILER: &str = "--ignore-rust-version";
-
 /// Builds programs of the workspace, prints how long that takes, and returns their directory.
 ///
 /// # Errors
@@ -136,7 +133,7 @@ pub fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathBuf> {
     let selection: Vec<&str> = selection.iter().map(String::as_str).collect();
     let programs: Vec<&str> = programs.iter().flat_map(|program| ["--bin", program]).collect();
     let from_source = (profile == Profile::Packaged).then_some((rocksdb::FROM_SOURCE, "1"));
-    cargo(&[&["build", ANY_COMPILER], &selection[..], options, &programs].concat(), from_source.as_slice())?;
+    cargo(&[&["build"], &selection[..], options, &programs].concat(), from_source.as_slice())?;
     let cpu = procfs::cpu_seconds_of_children() - cpu_before;
     eprintln!("built {names} in {:.0} s, {cpu:.0} s of processor time", began.elapsed().as_secs_f64());
     Ok(dir)

@@ -13,6 +13,9 @@ use crate::{cache, packages, run};
 /// Debian's Python, for which Debian's packages install their modules.
 pub const PYTHON: &str = "/usr/bin/python3";
 
+/// The oldest version of Node.js that the tests run on. `engines` in `tests/portal/package.json` names it, too.
+const NODE_VERSION: u32 = 26;
+
 fn directory(name: &str) -> anyhow::Result<PathBuf> {
     Ok(cache::dir("tools").context("there is no directory for tools: set HOME or XDG_CACHE_HOME")?.join(name))
 }
@@ -131,7 +134,19 @@ pub fn link_ceph(dir: &Path) -> anyhow::Result<()> {
     link(&root, &["usr"], dir)
 }
 
-/// Links the S3 clients that Debian does not have into `bin`: `mc`, `s5cmd` and the `node_modules` of the SDK for JavaScript.
+/// Links the user's Node.js into `bin`, because tests have a `PATH` of their own, on which Debian's older one may be.
+fn link_node(bin: &Path) -> anyhow::Result<()> {
+    let advice =
+        format!("the tests need Node.js {NODE_VERSION} or later on PATH, with npm: see https://nodejs.org");
+    let print = |expression| run::output(Command::new("node").args(["--print", expression]));
+    let major = print("process.versions.node.split('.')[0]").context(advice.clone())?;
+    let major: u32 = major.trim().parse()?;
+    anyhow::ensure!(major >= NODE_VERSION, "`node` is version {major}, but {advice}");
+    replace_link(Path::new(print("process.execPath")?.trim()), &bin.join("node"))
+}
+
+/// Links the S3 clients that Debian does not have into `bin`: `mc`, `s5cmd`, and `node` with the `node_modules` of the SDK for
+/// JavaScript.
 ///
 /// # Errors
 ///
@@ -140,6 +155,7 @@ pub fn link_s3_clients(bin: &Path) -> anyhow::Result<()> {
     let programs = of_conda("s3-clients", "minio-client s5cmd")
         .context("mc and s5cmd come from conda-forge: install micromamba, and put it on PATH")?;
     link(&programs, &["mc", "s5cmd"], bin)?;
+    link_node(bin)?;
     let sdk = installed("s3-sdk", |root| {
         let packages = ["client-s3", "lib-storage", "s3-request-presigner"];
         let packages = packages.map(|name| format!("@aws-sdk/{name}@3"));
@@ -162,7 +178,8 @@ pub fn link_applications(bin: &Path) -> anyhow::Result<()> {
     replace_link(&of_python(&["deltalake==1.8.0"])?, &bin.join("python-modules"))
 }
 
-/// Links `portal/node_modules` into `bin`: the OpenID provider and `axe-core`, in the versions that `tests/portal` pins.
+/// Links `node` and `portal/node_modules` into `bin`: the OpenID provider and `axe-core`, in the versions that `tests/portal`
+/// pins.
 ///
 /// # Errors
 ///
@@ -172,6 +189,7 @@ pub fn link_portal_modules(bin: &Path) -> anyhow::Result<()> {
         ("package.json", include_str!("../../../tests/portal/package.json")),
         ("package-lock.json", include_str!("../../../tests/portal/package-lock.json")),
     ];
+    link_node(bin)?;
     let mut versions = DefaultHasher::new();
     FILES.hash(&mut versions);
     let root = installed(&format!("portal-{:x}", versions.finish()), |root| {

@@ -318,7 +318,7 @@ impl Pair {
 
 fn plain(head: &[&str]) -> Table {
     let mut table = Table::new();
-    table.load_preset(UTF8_FULL_CONDENSED).set_header(head);
+    table.load_style(UTF8_FULL_CONDENSED).set_header(head);
     table
 }
 

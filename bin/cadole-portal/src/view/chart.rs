@@ -1,6 +1,6 @@
 //! The charts of a tenant's usage and of its losses.
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use proto::wire::{PortalTrail, PortalUsageDay};
@@ -76,7 +76,7 @@ pub(crate) fn total_bytes(day: &PortalUsageDay) -> u64 {
 }
 
 /// The beginning of a day since 1970.
-pub(crate) fn midnight(day: u64) -> Zoned {
+pub(crate) fn midnight(day: u64) -> ZonedDateTime {
     zoned(day.saturating_mul(DAY_MS), &TimeZone::UTC)
 }
 

@@ -41,7 +41,7 @@ impl Limiter {
         let take = |full_at: u64| {
             Some(full_at.max(now_us) + self.cost_us).filter(|later| *later <= now_us + MINUTE_US)
         };
-        let taken = self.full_at_us[index].fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        let taken = self.full_at_us[index].try_update(Ordering::Relaxed, Ordering::Relaxed, take);
         taken.map(drop).map_err(|_| PortalProblem::RateLimited)
     }
 }

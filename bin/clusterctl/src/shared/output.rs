@@ -119,7 +119,7 @@ fn table_within(width: Option<usize>, header: &[&str], right: &[usize], rows: Ve
         table.set_content_arrangement(ContentArrangement::Dynamic);
         table.set_width(u16::try_from(width).unwrap_or(u16::MAX));
     }
-    table.load_preset(comfy_table::presets::NOTHING);
+    table.load_style(comfy_table::presets::NOTHING);
     table.set_header(header);
     let escaped = |row: Vec<String>| row.iter().map(|cell| printable(cell).into_owned()).collect::<Vec<_>>();
     table.add_rows(rows.into_iter().map(escaped));

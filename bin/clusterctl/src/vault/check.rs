@@ -91,7 +91,7 @@ pub(super) async fn run(
     let has_passed = state.faults == 0 && vault.heads.is_empty();
     if has_passed && is_drill && tenant.is_none() && vault.row.phase() == SitePhase::Following {
         let sealing_keys = check.sealing.iter().flat_map(|ring| ring.keys()).map(|key| key.id.0).collect();
-        let note = Some(wire::NoteVaultDrill { sealing_keys, as_of_ms }).filter(|_| vault.has_guards());
+        let note = vault.has_guards().then_some(wire::NoteVaultDrill { sealing_keys, as_of_ms });
         cluster
             .ask(note.unwrap_or_default())
             .await

@@ -396,7 +396,7 @@ impl<E: Env> Salvage<E> {
         let error = match bucket.describe(key, 0).await {
             Ok((object, versioning)) => {
                 return Ok(Latest {
-                    version: Some(object.info.version).filter(|_| !object.is_marker),
+                    version: (!object.is_marker).then_some(object.info.version),
                     changed_ms: object.info.modified.as_millis(),
                     bytes: object.info.size,
                     mark: object.info.user_metadata.get(MARK).cloned(),

@@ -99,7 +99,7 @@ pub fn open_put(state: &SiteLayer, open: &wire::OpenPut, options: OpenOptions<'_
     };
     let wanted = [
         (small.map(|small| small.profile).filter(|_| needs_small), &mut reply.small_groups),
-        (Some(profile.id()).filter(|_| needs_groups), &mut reply.groups),
+        (needs_groups.then_some(profile.id()), &mut reply.groups),
     ];
     let avoid = Avoid {
         groups: open.avoid_groups.iter().copied().map(GroupId).collect(),

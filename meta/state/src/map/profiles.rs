@@ -51,8 +51,8 @@ impl MapLayer {
             }
         };
         // Servers of the first level do not know the field. A profile that exists keeps its own number.
-        let kept = known
-            .map_or(Some(slots_per_disk).filter(|_| self.level() >= Level::GROWTH), Profile::slots_per_disk);
+        let kept =
+            known.map_or((self.level() >= Level::GROWTH).then_some(slots_per_disk), Profile::slots_per_disk);
         let (small, main) = (small.with_slots_per_disk(kept), main.with_slots_per_disk(kept));
         match known {
             Some(known) if *known == main => {}

@@ -203,8 +203,8 @@ impl Image {
             [RECORD, SEGMENT].contains(&array(page, 0))
                 && (u32::from_le_bytes(array(page, 8)) > 1 || number(page, 80))
         };
-        let mut pages = self.files.values().flat_map(|content| content.chunks_exact(PAGE_BYTES));
-        pages.any(is_later) || position.is_some_and(|row| number(row, 20))
+        let mut pages = self.files.values().flat_map(|content| content.as_chunks::<PAGE_BYTES>().0);
+        pages.any(|page| is_later(page)) || position.is_some_and(|row| number(row, 20))
     }
 
     fn disk(&self) -> SimDisk {

@@ -149,7 +149,7 @@ impl<K: Kv> Index<K> {
             let (key, value) = row?;
             let location = Location::decode(&value, self.segment_bytes)?;
             let name = rows::parse_shard_key(&key)?;
-            Ok(Some(name).filter(|_| location.segment == segment))
+            Ok((location.segment == segment).then_some(name))
         };
         let names = Pages::new(&self.kv, SHARDS, KeyRange::all()).map(lies_there);
         names.filter_map(Result::transpose).take(limit).collect()

@@ -101,7 +101,7 @@ impl Memory {
             self.segments.get(segment).map_or(Ok(totals), |before| totals.subtract(before))?.add(row)
         })?;
         let is_removed = |segment: &SegmentId| changes.segments.get(segment) == Some(&None);
-        let kept = |(segment, row)| (segment, Some(row).filter(|_| !is_removed(&segment)));
+        let kept = |(segment, row)| (segment, (!is_removed(&segment)).then_some(row));
         Ok(Step { segments: segments.into_iter().map(kept).collect(), position, totals })
     }
 

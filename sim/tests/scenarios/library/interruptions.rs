@@ -381,7 +381,7 @@ impl<'a> Case<'a> {
     async fn versions(&self, judge: &Bucket) -> Vec<Option<Version>> {
         let list = wire::ListVersions { prefix: self.key.as_bytes().clone(), ..Default::default() };
         let versions = judge.client().versions(list).await.unwrap().versions;
-        versions.iter().map(|found| Some(found.info.version).filter(|_| !found.is_marker)).collect()
+        versions.iter().map(|found| (!found.is_marker).then_some(found.info.version)).collect()
     }
 
     /// The versions that the model expects.

@@ -1,7 +1,7 @@
 //! The API that the features of `os` add in 0.3.0. `tests/released-api-3` has the rest, and explains the rules.
 
 // The compiler is the test, so nothing is called.
-#![allow(dead_code, clippy::extra_unused_type_parameters)]
+#![allow(dead_code, unreachable_code, clippy::extra_unused_type_parameters)]
 
 #[path = "../../../released-api-3/src/signature.rs"]
 mod signature;

@@ -176,7 +176,7 @@ fn row(device: &Device, last: String) -> [String; 5] {
 fn table(last: &str, rows: Vec<[String; 5]>) -> String {
     let mut table = comfy_table::Table::new();
     table
-        .load_preset(comfy_table::presets::NOTHING)
+        .load_style(comfy_table::presets::NOTHING)
         .set_header(["device", "size", "model", "serial", last])
         .add_rows(rows);
     table.trim_fmt()

@@ -80,7 +80,8 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
             return Ok(plan.print(session.format));
         }
         if session.format == Format::Text {
-            plan.print(session.format);
+            // The exit status is that of the real pass.
+            let _ = plan.print(session.format);
         }
         ask(session, false, "take them back?", "add --yes")?;
     }
