@@ -46,12 +46,17 @@ async fn fill(cluster: &Cluster, sizes: impl IntoIterator<Item = usize>) -> Buck
 }
 
 async fn begin(cluster: &Cluster) -> Admin<SimEnv> {
+    begin_with_limit(cluster, 0).await
+}
+
+async fn begin_with_limit(cluster: &Cluster, limit_bytes_per_s: u64) -> Admin<SimEnv> {
     let admin = cluster.admin().await.unwrap();
     admin
         .create_profile(wire::CreateProfile { name: "other".into(), k: 3, ..cluster.profile() })
         .await
         .unwrap();
-    let order = wire::Recode { from: PROFILE.into(), to: "other".into(), ..Default::default() };
+    let order =
+        wire::Recode { from: PROFILE.into(), to: "other".into(), limit_bytes_per_s, ..Default::default() };
     admin.request_change(Change::Recode(order)).await.unwrap();
     admin
 }
@@ -272,7 +277,8 @@ fn a_recoding_waits_for_room() {
     scenario(plan(16 << 20), async |cluster, world| {
         fill(cluster, (0..48).map(|number| 2 * STRIPE - number)).await;
         world.sleep(3 * SECOND).await;
-        let admin = begin(cluster).await;
+        // The leader knows the disks from their last reports. Real ones fill by far less than a point until the next.
+        let admin = begin_with_limit(cluster, 1 << 20).await;
         world.sleep(20 * SECOND).await;
         let task = waits(cluster, "no room below 75 %", false).await;
         assert!((1..48).contains(&task.slots_done), "{task:?}");

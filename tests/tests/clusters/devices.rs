@@ -125,3 +125,15 @@ async fn limits_of_nodes_are_set() {
     cluster.run("node limit --moves 100").failed_with(&["with a unit"]);
     assert_eq!(limits("--reset"), [0, 64 << 20, 1000]);
 }
+
+/// The buffers of shards need huge pages, which a setting of the allocator can forbid in the whole process.
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_may_have_huge_pages() {
+    let setting = |process: &str| {
+        let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
+        status.lines().find(|line| line.starts_with("THP_enabled:")).map(str::to_owned)
+    };
+    let cluster = TestCluster::start(Shape { metas: 1, disks: 1, ..shape() }).await;
+    let node = cluster.daemon("node-1").pid().expect("it runs");
+    assert_eq!(setting(&node.to_string()), setting("self"));
+}

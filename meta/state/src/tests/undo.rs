@@ -165,6 +165,36 @@ fn an_edit_stays_listed_after_the_deleted_original_is_back() {
     assert_eq!(cluster.contents(0..1), "NIGHTLY");
 }
 
+/// The authors' own restore has put an older file back, which others have then deleted. That is an edit on top, too.
+#[test]
+fn a_deletion_after_a_restore_by_the_authors_stays() {
+    for versions_max in [0, 1] {
+        let mut cluster = Cluster::with_authors();
+        cluster.put_first("OTHER");
+        let restore = exactly(cluster.now_ms);
+        cluster.put_first("NIGHTLY");
+        let wire::Holder { identity, serial } = signature("operator/carol").unwrap().holder.unwrap();
+        let carol = wire::Actor { identity, serial, ..Default::default() };
+        let undo = wire::Restore { authors: vec![carol], ..exactly(cluster.now_ms) };
+
+        cluster.pass(1);
+        let (id, task) = (cluster.command_id(), cluster.state.totals.next_task.max(1));
+        let begin = message!(BeginRestore, command_id: id, restore: restore);
+        assert_eq!(cluster.send("operator/carol", Action::BeginRestore(begin)), None);
+        while !crate::features::restore::restores(&cluster.state, 0).is_empty() {
+            cluster.done(Action::ContinueRestore(wire::ContinueRestore { task, versions_max }));
+        }
+        assert_eq!(cluster.contents(0..1), "OTHER");
+        cluster.delete_files("OTHER", "b", 0..1);
+
+        assert_eq!(names(&cluster.doubts(&undo)), [(&b"0"[..], Doubt::Edited)]);
+        cluster.restore_as(&undo, versions_max);
+        assert_eq!(cluster.contents(0..1), "-");
+        cluster.restore_as(&wire::Restore { undoes_edits: true, ..undo }, versions_max);
+        assert_eq!(cluster.contents(0..1), "NIGHTLY");
+    }
+}
+
 /// An edit after the return of the original is no edit of the intruder's work.
 #[test]
 fn work_after_a_restore_is_not_listed() {

@@ -114,7 +114,7 @@ fn undo_key(
     let mut undo = step.progress.undo.take().unwrap_or_default();
     let chunk = CHUNK.min(limit);
     let known = page.and_then(|page| page.whole_key(&step.progress.key)).filter(|all| all.len() < chunk);
-    loop {
+    'chunks: loop {
         let read_now;
         let versions = match known {
             Some(all) => all,
@@ -136,6 +136,13 @@ fn undo_key(
             } else {
                 if found.row.version < step.progress.version {
                     pass(state, tx, step, found)?;
+                }
+                if ends_newer_null(state, tx, step, &undo, found, &share)? {
+                    // The decision on the newer version lacked this edit, so it begins again.
+                    undo = KeyUndo { below: u64::MAX, ..Default::default() };
+                    note_edit(&mut undo, found.row.deleted_by, departure_ms(&found.row));
+                    *read += versions.len();
+                    continue 'chunks;
                 }
                 note_change(step, &mut undo, &share);
                 let is_pruned = undo.buried_ms != 0 && is_pruned_by_age(state, tx, step, found)?;
@@ -180,14 +187,35 @@ fn is_pruned_by_age(state: &GuardLayer, tx: &Tx<'_>, step: &Step<'_>, found: &Fo
     Ok(!has_rule && routine.prunes(departure_ms(&found.row).saturating_sub(found.row.modified_ms)))
 }
 
+/// The deletion of a `null` version ends the file. That of another version only uncovers an older one.
+fn is_ended_by_others(found: &Found, share: &Share) -> bool {
+    found.is_deleted() && !share.has_removed && !found.row.named
+}
+
+/// Whether the authors have put this `null` version back in the place of the one that is to return, and others have then deleted it.
+/// It lies at its old number, so the pass learns of the deletion only after it has seen the newer version.
+fn ends_newer_null(
+    state: &GuardLayer,
+    tx: &Tx<'_>,
+    step: &Step<'_>,
+    undo: &KeyUndo,
+    found: &Found,
+    share: &Share,
+) -> Result<bool> {
+    if !share.has_added || !is_ended_by_others(found, share) {
+        return Ok(false);
+    }
+    let newer = version_of_key(state, tx, step, undo.returning_null)?;
+    Ok(newer.is_some_and(|it| it.is_deleted() && departure_ms(&it.row) <= departure_ms(&found.row)))
+}
+
 /// Takes the next older version of the key into the decision.
 fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     let row = &found.row;
     if found.table == t::OBJECTS {
         undo.current = row.version;
     }
-    // The deletion of a `null` version ends the file. That of another version only uncovers an older one.
-    let is_ended_by_others = found.is_deleted() && !share.has_removed && !row.named;
+    let is_ended_by_others = is_ended_by_others(found, share);
 
     if share.has_added {
         // A version that the authors have brought back lies at its old number. If a newer one was there, that one was the file.
