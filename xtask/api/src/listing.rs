@@ -29,6 +29,9 @@ pub(crate) fn of(file: &Path) -> anyhow::Result<BTreeSet<String>> {
     for item in api.items().filter(|item| items.is_promise(item)) {
         // The removal of this attribute breaks nothing, and its addition removes the line with all parts.
         let line = paths::render(item.tokens(), library).replace("#[non_exhaustive] ", "");
+        // The order of these bounds has no meaning, and depends on the version of rustdoc.
+        let line =
+            line.replace("std::marker::Sync + std::marker::Send", "std::marker::Send + std::marker::Sync");
         if !line.contains(MESSAGES)
             && let Some(parts) = items.all_parts(items.get(&item.id().0.into()))
         {
