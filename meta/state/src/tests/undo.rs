@@ -195,6 +195,21 @@ fn a_deletion_after_a_restore_by_the_authors_stays() {
     }
 }
 
+/// The file of others returns, although the intruder has replaced it within the same millisecond.
+#[test]
+fn a_short_lived_file_between_two_of_the_intruder_returns() {
+    let mut cluster = Cluster::with_authors();
+    let undo = by_thief(cluster.now_ms);
+    cluster.put_first("THIEF");
+    cluster.pass(1);
+    for sender in ["OTHER", "THIEF"] {
+        let commit = wire::CommitObject { bucket: "b".into(), ..cluster.inline("0", sender.as_bytes()) };
+        assert_eq!(cluster.send(sender, Action::CommitObject(commit)), None);
+    }
+    cluster.restore_as(&undo, 0);
+    assert_eq!(cluster.contents(0..1), "OTHER");
+}
+
 /// An edit after the return of the original is no edit of the intruder's work.
 #[test]
 fn work_after_a_restore_is_not_listed() {

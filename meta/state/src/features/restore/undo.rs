@@ -206,7 +206,11 @@ fn ends_newer_null(
         return Ok(false);
     }
     let newer = version_of_key(state, tx, step, undo.returning_null)?;
-    Ok(newer.is_some_and(|it| it.is_deleted() && departure_ms(&it.row) <= departure_ms(&found.row)))
+    let ended_ms = departure_ms(&found.row);
+    // A version that arrived at that very time has replaced this one.
+    Ok(newer.is_some_and(|it| {
+        it.is_deleted() && arrival_ms(&it.row) < ended_ms && departure_ms(&it.row) <= ended_ms
+    }))
 }
 
 /// Takes the next older version of the key into the decision.
