@@ -7,16 +7,12 @@ use placement::{ClusterMap, FailureDomain, check_group, check_hardware};
 use proto::{ByteSize, ErrorCode, Failure, InvalidInput, ProfileName, wire};
 use serde::Serialize;
 
+use crate::shard_size;
 use crate::shared::effects;
 use crate::shared::output::{count, domain, duration, labelled, note, size, table};
 use crate::shared::question::ask;
 use crate::shared::screen::fit;
 use crate::shared::session::Session;
-
-/// Each put and each get keeps a stripe in memory.
-const AUTO_STRIPE_BYTES_MAX: u64 = 32 << 20;
-/// The end of a segment stays empty if the next shard does not fit.
-const SHARDS_IN_SEGMENT_MIN: u64 = 100;
 
 /// The commands for profiles.
 #[derive(Debug, clap::Subcommand)]
@@ -271,7 +267,7 @@ async fn create_profile(session: &Session, new: &NewProfile) -> anyhow::Result<(
     let shard_bytes = match new.shard {
         ShardSize::Given(size) => u32::try_from(size.0)
             .with_context(|| format!("--shard-size {size} is too large: the most is 4MiB"))?,
-        ShardSize::Auto => suitable_shard_bytes(&admin.status().await?, &new.name, new.k),
+        ShardSize::Auto => shard_size::suitable(session, &new.name, new.k).await?,
     };
     let request = wire::CreateProfile {
         name: new.name.to_string(),
@@ -292,27 +288,6 @@ async fn create_profile(session: &Session, new: &NewProfile) -> anyhow::Result<(
         format!("profile {} is ready, with {}", profile.name, count(made.groups.into(), "group"))
     });
     Ok(())
-}
-
-/// On a hard disk, a shard of 1 MiB takes less time than the seek before it. An existing profile keeps its size, so that its
-/// creation can be repeated.
-fn suitable_shard_bytes(status: &wire::GetStatusReply, name: &ProfileName, k: u32) -> u32 {
-    if let Some(existing) = status.profiles.iter().find(|profile| profile.name == name.as_str()) {
-        return existing.shard_bytes;
-    }
-    let mut segment_bytes = None;
-    for (_, disk) in monitor::summary::served_disks(status) {
-        let Some(report) = &disk.report else { continue };
-        let is_rotating = disk.device().is_some_and(|device| device.is_rotating);
-        let bytes = if is_rotating { report.shard_bytes_max.unwrap_or(0) } else { 0 };
-        segment_bytes = Some(bytes.min(segment_bytes.unwrap_or(u64::MAX)));
-    }
-    let fits = |shard_bytes: &u32| {
-        let shard_bytes = u64::from(*shard_bytes);
-        shard_bytes * u64::from(k) <= AUTO_STRIPE_BYTES_MAX
-            && shard_bytes * SHARDS_IN_SEGMENT_MIN <= segment_bytes.unwrap_or(0)
-    };
-    [4 << 20, 2 << 20].into_iter().find(fits).unwrap_or(1 << 20)
 }
 
 /// Prints the profiles.
@@ -371,43 +346,4 @@ struct ProfileJson {
     min_durable: u32,
     small_bytes_max: u32,
     refuse_below_policy: bool,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MIB: u32 = 1 << 20;
-
-    /// Each disk is given by whether it rotates, and by the MiB of its segments.
-    fn cluster(disks: &[(bool, u64)]) -> wire::GetStatusReply {
-        let disk = |&(is_rotating, segment_mib): &(bool, u64)| wire::DiskStatus {
-            disk: Some(wire::Disk::default()),
-            report: Some(wire::DiskReport {
-                shard_bytes_max: Some((segment_mib << 20) - 12_288),
-                device: Some(wire::Device { is_rotating, ..Default::default() }),
-                ..Default::default()
-            }),
-            ..Default::default()
-        };
-        wire::GetStatusReply { disks: disks.iter().map(disk).collect(), ..Default::default() }
-    }
-
-    /// Only large hard disks get large shards, and a wide code gets smaller ones. A repeated command keeps the earlier size.
-    #[test]
-    fn shards_fit_the_disks() {
-        let name = "main".parse().unwrap();
-        let mib = |disks, k| suitable_shard_bytes(&cluster(disks), &name, k) / MIB;
-        assert_eq!([4, 8, 14, 20].map(|k| mib(&[(true, 4096)], k)), [4, 4, 2, 1]);
-        assert_eq!([mib(&[(true, 4096), (true, 256)], 4), mib(&[(true, 64)], 4)], [2, 1]);
-        assert_eq!([mib(&[(true, 4096), (false, 4096)], 4), mib(&[], 4)], [1, 1]);
-
-        let mut status = cluster(&[(true, 4096)]);
-        status.profiles.push(wire::ProfileSpace {
-            name: "main".to_owned(),
-            shard_bytes: MIB,
-            ..Default::default()
-        });
-        assert_eq!(suitable_shard_bytes(&status, &name, 4), MIB);
-    }
 }
