@@ -1,4 +1,4 @@
-"""The stores. Each one keeps its objects when two disks fail, and flushes their bytes before it acknowledges a put."""
+"""The stores. Each one keeps its objects when two disks fail, and is set to flush their bytes before it acknowledges a put."""
 
 import itertools
 import json
@@ -30,6 +30,9 @@ class Cadole(System):
                 self.drive(f"cluster/node-{node}/disk-{disk}")
         self.spawn(f"cadoled dev --dir cluster --disks {disks_per_node} --racks {NODES // self.nodes_per_rack} --nodes-per-rack {self.nodes_per_rack}")
         self.retry(self.check_ready)
+        # The size of segments and shards follows that of the disks.
+        if self.disks and min(disk["capacity_bytes"] for disk in self.clusterctl("disk ls")) < self.disks.capacity * 0.8:
+            raise Failure("the nodes use only a part of their disks")
 
     def log_also(self, log_filter):
         """Restarts the cluster with a further filter in the log of each daemon."""
@@ -47,7 +50,9 @@ class Cadole(System):
 
     def create_bucket(self, bucket):
         """The profile has the settings that `cadoled init` proposes."""
-        self.clusterctl(f"profile create bench {self.code} --shard-size {self.shard_size}")
+        profile = self.clusterctl(f"profile create bench {self.code} --shard-size {self.shard_size}")
+        if self.disks and self.disks.capacity > 10**12 and self.shard_size == "auto" and profile["shard_bytes"] <= 1 << 20:
+            raise Failure("the profile has small shards on large hard disks")
         self.clusterctl(f"bucket create {bucket.name} --profile bench")
 
     def reclaim(self, used_share):
@@ -162,7 +167,10 @@ class MinioTls(Minio):
 
 
 class Seaweed(System):
-    """A master, a volume server for each disk, three copies, and a filer, whose database is neither replicated nor flushed."""
+    """A master, a volume server for each disk, three copies, and a filer, whose database is neither replicated nor flushed.
+
+    This version accepts the setting for flushes, but the modelled disks count almost none. That favours its puts.
+    """
 
     title, version, address, overhead = "SeaweedFS", "weed version", "127.0.0.1:8333", 3
 

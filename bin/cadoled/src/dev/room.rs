@@ -12,11 +12,22 @@ const DISK_BYTES_MIN: u64 = 512 << 20;
 
 /// The shape for a new cluster in the existing directory `dir`.
 pub(super) fn fit(shape: &Shape, dir: &Path) -> Shape {
+    if has_mounted_disks(dir) {
+        return shape.clone();
+    }
     let Ok(found) = rustix::fs::statvfs(dir) else { return shape.clone() };
     let capacity_bytes = found.f_blocks.saturating_mul(found.f_frsize);
     let available_bytes = found.f_bavail.saturating_mul(found.f_frsize);
     let disks = shape.racks * shape.nodes_per_rack * shape.disks;
     Shape { disk_bytes: disk_bytes(capacity_bytes, available_bytes, disks.into()), ..shape.clone() }
+}
+
+/// Whether the user has mounted other file systems for the disks, which then take no room from `dir`.
+fn has_mounted_disks(dir: &Path) -> bool {
+    match (rustix::fs::stat(dir), rustix::fs::stat(dir.join("node-1/disk-0"))) {
+        (Ok(cluster), Ok(disk)) => cluster.st_dev != disk.st_dev,
+        _ => false,
+    }
 }
 
 /// Disks get equal shares of the free space if less than a quarter of the file system is free. Otherwise they need no limit.
@@ -37,5 +48,17 @@ mod tests {
         assert_eq!(disk_bytes(500 << 30, 200 << 30, 12), None);
         assert_eq!(disk_bytes(500 << 30, 24 << 30, 12), Some(2 << 30));
         assert_eq!(disk_bytes(500 << 30, 1 << 30, 12), Some(DISK_BYTES_MIN));
+    }
+
+    #[test]
+    fn only_another_file_system_is_a_mounted_disk() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = dir.path().join("node-1/disk-0");
+        assert!(!has_mounted_disks(dir.path()));
+        std::fs::create_dir_all(&disk).unwrap();
+        assert!(!has_mounted_disks(dir.path()));
+        std::fs::remove_dir(&disk).unwrap();
+        std::os::unix::fs::symlink("/proc", &disk).unwrap();
+        assert!(has_mounted_disks(dir.path()));
     }
 }
