@@ -1,21 +1,21 @@
-"""Finds the busiest tasks and threads of Cadole's processes. Each runs on one core at a time, so it limits its process on any machine."""
+"""Finds the busiest tasks, threads and locks of Cadole's processes. Each runs on one core at a time, so it limits its process on any machine."""
 
 import collections
 import re
 from pathlib import Path
 from typing import NamedTuple
 
-LOG_FILTER = "os::task_times=trace"
-REPORT = re.compile(r'a task has used the processor task="([^"]+)" number=(\d+) cpu_us=(\d+)')
+LOG_FILTER = "os::task_times=trace,env::lock_times=trace"
+REPORT = re.compile(r' (task|lock)="([^"]+)" number=(\d+) cpu_us=(\d+)')
 # The time of these threads is that of the tasks which they run.
 WORKERS = "tokio-"
 ROLES = {"s3": "gateway", "node": "node", "meta": "metadata server"}
-# The table has this many kinds of work for each role.
+# The table has this many kinds of work for each role, and its busiest lock.
 ROWS = 3
 
 
 class Work(NamedTuple):
-    """One task or thread. `kind` is shared by all that run the same code."""
+    """One task, thread or lock. `kind` is shared by all that run the same code."""
 
     process: str
     kind: str
@@ -32,8 +32,8 @@ class Times:
     def read(self) -> dict[Work, float]:
         seconds: dict[Work, float] = collections.defaultdict(float)
         for home in self.homes:
-            for name, number, microseconds in REPORT.findall((home / "log").read_text()):
-                seconds[Work(home.name, f"task {name}", number)] += int(microseconds) / 1e6
+            for sort, name, number, microseconds in REPORT.findall((home / "log").read_text()):
+                seconds[Work(home.name, f"{sort} {name}", number)] += int(microseconds) / 1e6
             pid = (home / "pid").read_text().split()[0]
             for thread in Path(f"/proc/{pid}/task").iterdir():
                 try:
@@ -59,7 +59,9 @@ def rows(busiest: dict[str, dict[str, float]], object_bytes: float, node_bytes: 
     table = []
     for role, kinds in busiest.items():
         moved = node_bytes if role == "node" else object_bytes
-        for kind, seconds in sorted(kinds.items(), key=lambda item: -item[1])[:ROWS]:
+        ranked = sorted(kinds.items(), key=lambda item: -item[1])
+        locks = [(kind, seconds) for kind, seconds in ranked if kind.startswith("lock ")]
+        for kind, seconds in dict(ranked[:ROWS] + locks[:1]).items():
             if seconds > 0:
                 table.append([role, kind, f"{moved / seconds / 1e9:.1f}"])
     return table

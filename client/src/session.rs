@@ -1,12 +1,12 @@
 //! The state that all operations on a cluster share.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use env::fair::{FairSemaphore, Party, Permit};
 use env::rpc::{CallError, Caller, Leader, Local};
-use env::{Clock, Env, Lock, NetError, Rng};
+use env::{Clock, Env, Lock, LockGuard, NetError, Rng};
 use proto::{ClusterId, CommandId, ErrorCode, ExtentId, Failure, GroupId, Request, Timestamp, limits, wire};
 use tokio::sync::watch;
 
@@ -245,15 +245,15 @@ impl<E: Env> Session<E> {
         self.suspects().disk_slow(place.disk, now);
     }
 
-    pub(crate) fn latencies(&self) -> MutexGuard<'_, Latencies> {
+    pub(crate) fn latencies(&self) -> LockGuard<'_, Latencies> {
         self.latencies.lock()
     }
 
-    pub(crate) fn leases(&self) -> MutexGuard<'_, WriteLeases> {
+    pub(crate) fn leases(&self) -> LockGuard<'_, WriteLeases> {
         self.leases.lock()
     }
 
-    pub(crate) fn suspects(&self) -> MutexGuard<'_, Suspects> {
+    pub(crate) fn suspects(&self) -> LockGuard<'_, Suspects> {
         self.suspects.lock()
     }
 }

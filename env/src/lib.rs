@@ -28,6 +28,8 @@ pub mod fair;
 pub mod histogram;
 pub mod kv;
 pub mod lock;
+#[cfg(any(lock_times, test))]
+pub mod lock_times;
 pub mod net;
 pub mod rng;
 pub mod rounds;
@@ -44,7 +46,7 @@ pub use histogram::Histogram;
 pub use kv::{
     Batch, FilePiece, KeyRange, Kv, KvRead, Kvs, MemoryKv, Order, Purpose, Row, Snapshots, StoreFile, Table,
 };
-pub use lock::{Lock, SharedLock};
+pub use lock::{Lock, LockGuard, SharedLock};
 pub use net::{Connection, Expect, Listener, Net, NetError, RecvStream, SendStream};
 pub use rng::Rng;
 pub use rounds::Rounds;

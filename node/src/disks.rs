@@ -14,12 +14,12 @@
 //! would take the place of the original whenever the original's node restarts.
 
 use std::pin::Pin;
-use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use env::{
-    Clock, DaemonEnv, Disk, Disks, Kvs, Lock, Monotonic, Rng, Space, Spawn, StorageError, StorageErrorKind,
+    Clock, DaemonEnv, Disk, Disks, Kvs, Lock, LockGuard, Monotonic, Rng, Space, Spawn, StorageError,
+    StorageErrorKind,
 };
 use futures_util::future::join_all;
 use proto::wire::DiskTrouble;
@@ -386,11 +386,11 @@ impl<E: DaemonEnv> DiskSet<E> {
 }
 
 impl<E: DaemonEnv> Slot<E> {
-    fn state(&self) -> MutexGuard<'_, State<E>> {
+    fn state(&self) -> LockGuard<'_, State<E>> {
         self.state.lock()
     }
 
-    fn question(&self) -> MutexGuard<'_, Option<Question>> {
+    fn question(&self) -> LockGuard<'_, Option<Question>> {
         self.question.lock()
     }
 
@@ -407,7 +407,7 @@ impl<E: DaemonEnv> Slot<E> {
         }
     }
 
-    fn level(&self) -> MutexGuard<'_, Level> {
+    fn level(&self) -> LockGuard<'_, Level> {
         self.level.lock()
     }
 

@@ -3,11 +3,11 @@
 //! A [`Pacer`] keeps repairs and moves within the allowed rate. A [`Meter`] measures rates and waiting times for reports.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use env::{Lock, Monotonic};
+use env::{Lock, LockGuard, Monotonic};
 use proto::{DiskId, wire};
 
 /// Longest sleep before the rate is read again, since it may have been raised.
@@ -154,7 +154,7 @@ impl Meter {
         })
     }
 
-    fn disks(&self) -> MutexGuard<'_, BTreeMap<DiskId, VecDeque<Second>>> {
+    fn disks(&self) -> LockGuard<'_, BTreeMap<DiskId, VecDeque<Second>>> {
         self.0.lock()
     }
 }

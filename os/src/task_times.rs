@@ -35,6 +35,8 @@ struct Account {
 /// Counts the time of `work`, if the log asks for that now.
 pub(crate) fn timed<F: Future>(name: &'static str, work: F) -> Timed<F> {
     static TASKS: AtomicU64 = AtomicU64::new(0);
+    #[cfg(lock_times)]
+    env::lock_times::measure_with(thread_time);
     if !tracing::event_enabled!(Level::TRACE) {
         return Timed { work, account: None };
     }

@@ -1,9 +1,9 @@
 //! A key-value store in memory.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
-use crate::Lock;
+use crate::{Lock, LockGuard};
 use bytes::Bytes;
 
 use super::{Batch, Change, KeyRange, Kv, KvRead, Order, Row, Table};
@@ -22,7 +22,7 @@ impl MemoryKv {
         Self(Arc::new(Lock::new(tables.iter().map(|table| (*table, Rows::new())).collect())))
     }
 
-    fn tables(&self) -> MutexGuard<'_, BTreeMap<Table, Rows>> {
+    fn tables(&self) -> LockGuard<'_, BTreeMap<Table, Rows>> {
         self.0.lock()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::wire::request::Call;
@@ -15,7 +15,7 @@ use super::checkpoints::Checkpoints;
 use super::followers::Followers;
 use super::successor::search_after;
 use crate::net::{Expect, NetError};
-use crate::{BackOff, Clock, Env, Lock, Monotonic, Net};
+use crate::{BackOff, Clock, Env, Lock, LockGuard, Monotonic, Net};
 
 /// Time limit of the first attempt. The limit grows each time that a server does not answer within it.
 const ATTEMPT_MIN: Duration = Duration::from_secs(3);
@@ -311,7 +311,7 @@ impl<E: Env> Leader<E> {
         self.known().follow(address, leader);
     }
 
-    fn known(&self) -> MutexGuard<'_, ServiceView> {
+    fn known(&self) -> LockGuard<'_, ServiceView> {
         self.known.lock()
     }
 

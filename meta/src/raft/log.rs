@@ -7,9 +7,9 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
-use env::{Batch, KeyRange, Kv, KvRead, Lock, Order, Spawn};
+use env::{Batch, KeyRange, Kv, KvRead, Lock, LockGuard, Order, Spawn};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
 use proto::Level;
@@ -103,7 +103,7 @@ impl<K: Kv> LogStore<K> {
         self.kv.reclaim(vec![(LOG, up_to(purged)), (META, KeyRange::all())]).await.map_err(io_error)
     }
 
-    fn ends(&self) -> MutexGuard<'_, Ends> {
+    fn ends(&self) -> LockGuard<'_, Ends> {
         self.ends.lock()
     }
 

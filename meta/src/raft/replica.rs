@@ -11,10 +11,12 @@
 //! snapshot, and the state is flushed before a snapshot counts.
 
 use std::io;
-use std::sync::{Arc, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
-use env::{Batch, Kv, KvRead, Kvs, Lock, Purpose, Snapshots, StorageError, StorageErrorKind, Table};
+use env::{
+    Batch, Kv, KvRead, Kvs, Lock, LockGuard, Purpose, Snapshots, StorageError, StorageErrorKind, Table,
+};
 use proto::{Level, wire};
 use state::MetaState;
 use state::db::tables;
@@ -153,7 +155,7 @@ impl<K: Snapshots> Replica<K> {
 
     /// Waits for a batch that is being written, and holds back further batches. Until the guard is dropped, the memory and the
     /// store have the same entries.
-    pub(crate) fn settle(&self) -> MutexGuard<'_, ()> {
+    pub(crate) fn settle(&self) -> LockGuard<'_, ()> {
         self.writing.lock()
     }
 

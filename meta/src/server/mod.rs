@@ -42,11 +42,11 @@ mod tenants;
 mod upgrade;
 
 use std::io;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use env::rpc::{Caller, Local, serve};
-use env::{Clock, DaemonEnv, Kvs, Listener, Lock, Net, NetError, Spawn, Task};
+use env::{Clock, DaemonEnv, Kvs, Listener, Lock, LockGuard, Net, NetError, Spawn, Task};
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
 use proto::{ErrorCode, Failure, InvalidInput};
@@ -244,7 +244,7 @@ impl<E: DaemonEnv> Server<E> {
         info!("metadata server stopped");
     }
 
-    fn running(&self) -> MutexGuard<'_, Option<Running<E>>> {
+    fn running(&self) -> LockGuard<'_, Option<Running<E>>> {
         self.running.lock()
     }
 }

@@ -1,13 +1,15 @@
 //! The service of a metadata server, and the state that its requests share.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use env::fair::FairSemaphore;
 use env::rpc::{Answer, CallError, Caller, Handler, Incoming, Local, Software, Target};
-use env::{Clock, DaemonEnv, Expect, Kvs, Lock, Monotonic, Rng, Rounds, SharedLock, Snapshots, Spawn};
+use env::{
+    Clock, DaemonEnv, Expect, Kvs, Lock, LockGuard, Monotonic, Rng, Rounds, SharedLock, Snapshots, Spawn,
+};
 use proto::calls::{Service as ServiceKind, forbid_overwrite};
 use proto::wire::response::Result as Reply;
 use proto::{ClusterId, Confinement, ErrorCode, Failure, Identity, MetaId, NodeId, Timestamp, wire};
@@ -271,7 +273,7 @@ impl<E: DaemonEnv> ServerState<E> {
     /// A caller that also needs the state must begin to read the state first. Waiting for the state with this lock held
     /// can deadlock: other callers hold the state and wait for this lock, and a task that waits to apply entries lets
     /// no new reader in.
-    pub(super) fn leader_state(&self, term: u64) -> MutexGuard<'_, LeaderState> {
+    pub(super) fn leader_state(&self, term: u64) -> LockGuard<'_, LeaderState> {
         let mut leader_state = self.leader_state.lock();
         if leader_state.term < term {
             *leader_state = LeaderState::new(term, &self.options, self.env.clock().now());

@@ -1,9 +1,8 @@
 //! Shards that were found lost, kept until the metadata service knows of them.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 
-use env::Lock;
+use env::{Lock, LockGuard};
 use proto::{DiskId, ExtentId, GroupId, ShardName, SlotIndex};
 
 /// An extent that misses a shard in a slot of a disk.
@@ -81,7 +80,7 @@ impl LostQueue {
         queue.waiting.keys().chain(queue.in_report.iter().map(|(lost, _)| lost)).any(|lost| lost.disk == disk)
     }
 
-    fn queue(&self) -> MutexGuard<'_, Queue> {
+    fn queue(&self) -> LockGuard<'_, Queue> {
         self.0.lock()
     }
 }

@@ -4,9 +4,8 @@
 //! in the log and in reports. Its repair is still tried again, with the back-off of the [`scheduler`](crate::repair::scheduler).
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 
-use env::Lock;
+use env::{Lock, LockGuard};
 use proto::{DiskId, ExtentId, Failure, GroupId, ShardName, SlotIndex, StripeIndex, wire};
 use tracing::warn;
 
@@ -86,7 +85,7 @@ impl Quarantine {
         (reported.collect(), u32::try_from(aside.count()).unwrap_or(u32::MAX))
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<(DiskId, ShardName), Failing>> {
+    fn all(&self) -> LockGuard<'_, BTreeMap<(DiskId, ShardName), Failing>> {
         self.0.lock()
     }
 }

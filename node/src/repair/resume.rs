@@ -1,9 +1,8 @@
 //! The progress of a rebuild that broke off, kept for the next attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::MutexGuard;
 
-use env::Lock;
+use env::{Lock, LockGuard};
 use proto::ExtentId;
 
 use crate::repair::scheduler::Job;
@@ -53,7 +52,7 @@ impl Resume {
         self.all().retain(|job, _| is_known(job));
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<Job, Progress>> {
+    fn all(&self) -> LockGuard<'_, BTreeMap<Job, Progress>> {
         self.0.lock()
     }
 }

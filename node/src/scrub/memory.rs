@@ -6,10 +6,9 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::MutexGuard;
 use std::time::Duration;
 
-use env::{Batch, KeyRange, Kv, Lock, Order, StorageError, Table};
+use env::{Batch, KeyRange, Kv, Lock, LockGuard, Order, StorageError, Table};
 use proto::prost::Message;
 use proto::{DiskUuid, GroupId, Timestamp, wire};
 use tokio::sync::Notify;
@@ -178,7 +177,7 @@ impl<K: Kv> ScrubMemory<K> {
         }
     }
 
-    fn rows(&self) -> MutexGuard<'_, Rows> {
+    fn rows(&self) -> LockGuard<'_, Rows> {
         self.rows.lock()
     }
 }

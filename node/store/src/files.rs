@@ -4,10 +4,9 @@
 //! only the files that were used last stay open. Other files are opened when they are needed.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 
 use super::record::SegmentId;
-use env::Lock;
+use env::{Lock, LockGuard};
 
 /// The most files of one disk that stay open.
 const OPEN_MAX: usize = 256;
@@ -53,7 +52,7 @@ impl<F: Clone> Files<F> {
         }
     }
 
-    fn open(&self) -> MutexGuard<'_, Open<F>> {
+    fn open(&self) -> LockGuard<'_, Open<F>> {
         self.0.lock()
     }
 }

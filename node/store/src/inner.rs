@@ -1,9 +1,9 @@
 //! The state that readers and the writer of a store share.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 
-use env::{Disk, Kv, Lock, Priority, StorageError, StorageErrorKind};
+use env::{Disk, Kv, Lock, LockGuard, Priority, StorageError, StorageErrorKind};
 use proto::ShardName;
 use proto::wire::DiskTrouble;
 use tokio::sync::Notify;
@@ -68,11 +68,11 @@ pub(crate) struct Inner<D: Disk, K: Kv> {
 }
 
 impl<D: Disk, K: Kv> Inner<D, K> {
-    pub(crate) fn free_space(&self) -> MutexGuard<'_, FreeSpace> {
+    pub(crate) fn free_space(&self) -> LockGuard<'_, FreeSpace> {
         self.free_space.lock()
     }
 
-    pub(crate) fn damaged(&self) -> MutexGuard<'_, Vec<ShardName>> {
+    pub(crate) fn damaged(&self) -> LockGuard<'_, Vec<ShardName>> {
         self.damaged.lock()
     }
 

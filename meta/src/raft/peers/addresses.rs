@@ -5,10 +5,10 @@
 //! the right certificate, so a wrong address costs time and nothing else.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Lock, Monotonic};
+use env::{Lock, LockGuard, Monotonic};
 
 /// After a member has not answered at one address for this long, the next address is tried.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
@@ -98,7 +98,7 @@ impl Addresses {
         (!own.is_empty() && replaces(&own, listed)).then_some(own)
     }
 
-    fn places(&self) -> MutexGuard<'_, BTreeMap<u64, Places>> {
+    fn places(&self) -> LockGuard<'_, BTreeMap<u64, Places>> {
         self.places.lock()
     }
 }

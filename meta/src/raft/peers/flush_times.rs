@@ -2,10 +2,10 @@
 //!
 //! A follower acknowledges entries when its log is flushed, so slow flushes delay every change.
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Lock, Monotonic};
+use env::{Lock, LockGuard, Monotonic};
 use proto::limits::SLOW_FLUSH_MS;
 use tracing::warn;
 
@@ -60,7 +60,7 @@ impl FlushTimes {
         u64::try_from(mean.as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn times(&self) -> MutexGuard<'_, Times> {
+    fn times(&self) -> LockGuard<'_, Times> {
         self.times.lock()
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
-use env::{Kvs, Lock, Purpose};
+use env::{Kvs, Lock, LockGuard, Purpose};
 
 use crate::raft::handle::{Handle, User, io_error, remove_unused};
 use crate::raft::replica::{TABLES, store_name};
@@ -43,7 +43,7 @@ impl<S: Kvs> Spares<S> {
         Self { stores, user, state: Arc::new(Lock::new(state)) }
     }
 
-    fn state(&self) -> MutexGuard<'_, SpareNumbers> {
+    fn state(&self) -> LockGuard<'_, SpareNumbers> {
         self.state.lock()
     }
 

@@ -1,8 +1,6 @@
 //! The work that callers hand over to the thread of a disk.
 
-use std::sync::MutexGuard;
-
-use env::{Lock, Priority};
+use env::{Lock, LockGuard, Priority};
 use rustix::event::{EventfdFlags, eventfd};
 use rustix::fd::OwnedFd;
 use rustix::io::{self, Errno};
@@ -167,12 +165,12 @@ impl Inbox {
         self.lock().stuck_seconds = seconds;
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> LockGuard<'_, State> {
         self.state.lock()
     }
 
     /// Wakes the thread if it sleeps.
-    fn ring(&self, mut state: MutexGuard<'_, State>) {
+    fn ring(&self, mut state: LockGuard<'_, State>) {
         let was_awake = std::mem::replace(&mut state.is_awake, true);
         drop(state);
         if !was_awake {

@@ -74,7 +74,7 @@ impl Connection {
         &self.0.0
     }
 
-    fn streams(&self) -> std::sync::MutexGuard<'_, Streams> {
+    fn streams(&self) -> env::LockGuard<'_, Streams> {
         self.driver().streams.lock()
     }
 }
