@@ -44,7 +44,6 @@ mod recode;
 mod recover;
 mod s3;
 mod scrub;
-mod shard_size;
 mod shared;
 mod status;
 mod task;

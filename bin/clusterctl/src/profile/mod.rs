@@ -1,5 +1,7 @@
 //! `clusterctl profile`.
 
+mod shard_size;
+
 use std::str::FromStr;
 
 use anyhow::{Context, ensure};
@@ -7,7 +9,6 @@ use placement::{ClusterMap, FailureDomain, check_group, check_hardware};
 use proto::{ByteSize, ErrorCode, Failure, InvalidInput, ProfileName, wire};
 use serde::Serialize;
 
-use crate::shard_size;
 use crate::shared::effects;
 use crate::shared::output::{count, domain, duration, labelled, note, size, table};
 use crate::shared::question::ask;

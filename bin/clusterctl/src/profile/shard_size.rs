@@ -29,7 +29,7 @@ enum Choice {
 }
 
 /// The bytes of a shard for a profile with `k` data shards.
-pub(crate) async fn suitable(session: &Session, name: &ProfileName, k: u32) -> anyhow::Result<u32> {
+pub(super) async fn suitable(session: &Session, name: &ProfileName, k: u32) -> anyhow::Result<u32> {
     let admin = session.admin().await?;
     let mut polls = 0;
     let reason = loop {
