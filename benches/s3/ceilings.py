@@ -26,7 +26,7 @@ class Times:
     """The processor time since the creation of this object, in a cluster whose log has `LOG_FILTER`."""
 
     def __init__(self, cluster: Path) -> None:
-        self.homes = [pid.parent for pid in sorted(cluster.glob("*/pid"))]
+        self.homes = [pid.parent for role in ROLES for pid in sorted(cluster.glob(f"{role}-*/pid"))]
         self.before = self.read()
 
     def read(self) -> dict[Work, float]:
