@@ -2,72 +2,47 @@
 
 use std::fmt;
 #[cfg(not(lock_times))]
-use std::sync::MutexGuard;
-use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Mutex, MutexGuard};
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+#[cfg(lock_times)]
+use crate::lock_times::{TimedGuard as MutexGuard, TimedMutex as Mutex};
+
+/// A held [`Lock`].
+pub type LockGuard<'a, T> = MutexGuard<'a, T>;
 
 /// A [`Mutex`] that is never poisoned. A task that panics ends its daemon, so no other task sees a half-changed
 /// state. Moreover, the state in such a lock is changed in steps that do not panic.
 #[derive(Default)]
-pub struct Lock<T: ?Sized> {
-    #[cfg(lock_times)]
-    account: crate::lock_times::Account,
-    mutex: Mutex<T>,
-}
-
-/// A held [`Lock`].
-#[cfg(not(lock_times))]
-pub type LockGuard<'a, T> = MutexGuard<'a, T>;
-/// A held [`Lock`], whose time is counted.
-#[cfg(lock_times)]
-pub type LockGuard<'a, T> = crate::lock_times::TimedGuard<'a, T>;
+pub struct Lock<T: ?Sized>(Mutex<T>);
 
 impl<T> Lock<T> {
     /// Guards `value`.
     pub const fn new(value: T) -> Self {
-        Self {
-            #[cfg(lock_times)]
-            account: crate::lock_times::Account::new(),
-            mutex: Mutex::new(value),
-        }
+        Self(Mutex::new(value))
     }
 }
 
-#[cfg(not(lock_times))]
 impl<T: ?Sized> Lock<T> {
     /// Waits until no other task holds the lock. The guard must not be held across an `await`.
     pub fn lock(&self) -> MutexGuard<'_, T> {
-        self.mutex.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes the lock if that needs no wait.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
-        self.mutex.try_lock().ok()
-    }
-}
-
-#[cfg(lock_times)]
-impl<T: ?Sized> Lock<T> {
-    /// Waits for the lock, and counts the time for which it is held.
-    pub fn lock(&self) -> LockGuard<'_, T> {
-        self.account.time(self.mutex.lock().unwrap_or_else(PoisonError::into_inner))
+        self.0.try_lock().ok()
     }
 
-    /// Takes the lock if that needs no wait, and counts the time for which it is held.
-    pub fn try_lock(&self) -> Option<LockGuard<'_, T>> {
-        self.mutex.try_lock().ok().map(|guard| self.account.time(guard))
-    }
-}
-
-impl<T: ?Sized> Lock<T> {
     /// The value, without locking, because no other task has access to it.
     pub fn get_mut(&mut self) -> &mut T {
-        self.mutex.get_mut().unwrap_or_else(PoisonError::into_inner)
+        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl<T: ?Sized + fmt::Debug> fmt::Debug for Lock<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.mutex.fmt(f)
+        self.0.fmt(f)
     }
 }
 

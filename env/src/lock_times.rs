@@ -5,7 +5,7 @@
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{MutexGuard, OnceLock};
+use std::sync::{LockResult, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
 use std::time::Duration;
 
 /// A lock writes a line whenever it has been held this long.
@@ -22,21 +22,40 @@ fn thread_time() -> Duration {
     THREAD_TIME.get().map_or(Duration::ZERO, |time| time())
 }
 
-/// The time of one lock that is not reported yet.
+/// A [`Mutex`] that counts the time for which it is held.
 #[derive(Debug, Default)]
-pub(crate) struct Account {
+pub struct TimedMutex<T: ?Sized> {
     unreported_ns: AtomicU64,
+    mutex: Mutex<T>,
 }
 
-impl Account {
-    pub(crate) const fn new() -> Self {
-        Self { unreported_ns: AtomicU64::new(0) }
+impl<T> TimedMutex<T> {
+    /// Guards `value`.
+    pub const fn new(value: T) -> Self {
+        Self { unreported_ns: AtomicU64::new(0), mutex: Mutex::new(value) }
+    }
+}
+
+#[allow(clippy::missing_errors_doc, reason = "the signatures are those of `Mutex`")]
+impl<T: ?Sized> TimedMutex<T> {
+    /// As [`Mutex::lock`].
+    pub fn lock(&self) -> LockResult<TimedGuard<'_, T>> {
+        Ok(self.time(self.mutex.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 
-    /// Counts the time until the guard is dropped.
-    pub(crate) fn time<'a, T: ?Sized>(&'a self, guard: MutexGuard<'a, T>) -> TimedGuard<'a, T> {
-        let hold = Hold { account: self, name: std::any::type_name::<T>(), since: thread_time() };
-        TimedGuard { guard, _hold: hold }
+    /// As [`Mutex::try_lock`].
+    pub fn try_lock(&self) -> Result<TimedGuard<'_, T>, TryLockError<MutexGuard<'_, T>>> {
+        self.mutex.try_lock().map(|guard| self.time(guard))
+    }
+
+    /// As [`Mutex::get_mut`].
+    pub fn get_mut(&mut self) -> LockResult<&mut T> {
+        self.mutex.get_mut()
+    }
+
+    fn time<'a>(&'a self, guard: MutexGuard<'a, T>) -> TimedGuard<'a, T> {
+        let name = std::any::type_name::<T>();
+        TimedGuard { guard, _hold: Hold { unreported_ns: &self.unreported_ns, name, since: thread_time() } }
     }
 }
 
@@ -48,7 +67,7 @@ pub struct TimedGuard<'a, T: ?Sized> {
 }
 
 struct Hold<'a> {
-    account: &'a Account,
+    unreported_ns: &'a AtomicU64,
     name: &'static str,
     since: Duration,
 }
@@ -56,12 +75,12 @@ struct Hold<'a> {
 impl Drop for Hold<'_> {
     fn drop(&mut self) {
         let held = thread_time().saturating_sub(self.since);
-        let unreported_ns = &self.account.unreported_ns;
+        let unreported_ns = self.unreported_ns;
         unreported_ns.fetch_add(held.as_nanos().try_into().unwrap_or(0), Ordering::Relaxed);
         if unreported_ns.load(Ordering::Relaxed) >= REPORT_EVERY_NS {
             let cpu_us = unreported_ns.swap(0, Ordering::Relaxed) / 1000;
             // The address tells the locks of one type apart.
-            let number = std::ptr::from_ref(self.account).addr();
+            let number = std::ptr::from_ref(unreported_ns).addr();
             tracing::trace!(lock = self.name, number, cpu_us, "a lock was held");
         }
     }
@@ -84,7 +103,6 @@ impl<T: ?Sized> DerefMut for TimedGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
-    use std::sync::Mutex;
 
     use super::*;
 
@@ -99,15 +117,14 @@ mod tests {
     #[test]
     fn only_the_time_under_the_lock_counts() {
         measure_with(|| USED.get());
-        let account = Account::new();
-        let mutex = Mutex::new(0);
+        let mutex = TimedMutex::new(0);
         for _ in 0..2 {
             compute(100);
-            let mut guard = account.time(mutex.lock().unwrap());
+            let mut guard = mutex.lock().unwrap();
             *guard += 1;
             compute(7);
         }
-        assert_eq!(account.unreported_ns.load(Ordering::Relaxed), 14_000);
-        assert_eq!(*account.time(mutex.lock().unwrap()), 2);
+        assert_eq!(mutex.unreported_ns.load(Ordering::Relaxed), 14_000);
+        assert_eq!(*mutex.try_lock().unwrap(), 2);
     }
 }
