@@ -685,7 +685,7 @@ groups:
         annotations:
           summary: "No metadata server leads, so nothing can be read or written."
           command: "systemctl status cadole-meta"
-          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/monitoring.md#cadolenoleader"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#cadolenoleader"
       - alert: CadoleNoRedundancy
         expr: "max(cadole_redundancy_bytes{disks_tolerated=\"0\"}) > 0 unless max(cadole_absences_announced) == 1"
         for: 5m
@@ -694,7 +694,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize1024 }}B of objects tolerate no further failure."
           command: "clusterctl status"
-          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/monitoring.md#cadolenoredundancy"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#cadolenoredundancy"
       - alert: CadoleDaemonDown
         expr: "up{job=\"cadole\"} == 0"
         for: 5m
@@ -703,7 +703,7 @@ groups:
         annotations:
           summary: "Prometheus cannot reach the daemon at {{ $labels.instance }}."
           command: "systemctl status 'cadole-*'"
-          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/monitoring.md#cadoledaemondown"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#cadoledaemondown"
       - alert: CadoleCertificateOfDaemon
         expr: "cadole_certificate_end_timestamp_seconds - time() < 7 * 86400"
         for: 1h
@@ -712,7 +712,7 @@ groups:
         annotations:
           summary: "The certificate of the daemon at {{ $labels.instance }} ends within a week."
           command: "cadoled ca list"
-          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/monitoring.md#cadolecertificateofdaemon"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#cadolecertificateofdaemon"
       - alert: CadoleScrubLate
         expr: "max by (disk) (cadole_disk_scrub_age_seconds / cadole_disk_scrub_period_seconds) > 1.25"
         for: 1h
@@ -721,7 +721,7 @@ groups:
         annotations:
           summary: "Disk {{ $labels.disk }} was not read completely within its period."
           command: "clusterctl scrub status"
-          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/monitoring.md#cadolescrublate"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#cadolescrublate"
       - alert: CadoleFullSoon
         expr: "max(cadole_space_free_bytes / (cadole_space_growth_bytes_per_second > 0)) < 90 * 86400"
         for: 1d
@@ -730,4 +730,4 @@ groups:
         annotations:
           summary: "At the growth of the last month, the disks are full in {{ $value | humanizeDuration }}."
           command: "clusterctl whatif --add node"
-          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/monitoring.md#cadolefullsoon"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#cadolefullsoon"

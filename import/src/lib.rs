@@ -1,4 +1,4 @@
-//! Copies a bucket from an S3 store into this cluster. `docs/import.md` is the manual.
+//! Copies a bucket from an S3 store into this cluster. `docs/operators/set-up/import.md` is the manual.
 //!
 //! An [`Import`] joins a [`SourceStore`] and a [`Target`]. S3 has no snapshot, so each [`Pass`] compares both sides and copies the
 //! differences, and [`Passes`] repeats that until nothing changes. The bucket in this cluster is the record of the progress: each

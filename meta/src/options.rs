@@ -8,7 +8,7 @@ use proto::{InvalidInput, Level, MetaId, wire};
 ///
 /// An operator sets them in a configuration file, except the times of Raft, `first_grace`, `restore_step_versions`, `page_bytes`,
 /// `recoding`, `proposals_in_flight_max` and `knows`.
-/// `docs/configuration.md` lists the keys of the file.
+/// `docs/reference/configuration.md` lists the keys of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// The server's id, as in its certificate. No two servers ever have the same id, even after one is gone.

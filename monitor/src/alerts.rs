@@ -37,7 +37,7 @@ pub fn alerts() -> Vec<Alert> {
         severity,
         summary: summary.to_owned(),
         command: command.to_owned(),
-        runbook: format!("monitoring.md#{}", name.to_lowercase()),
+        runbook: format!("health.md#{}", name.to_lowercase()),
     };
     let others = [
         alert(

@@ -419,7 +419,7 @@ fn metrics_have_the_recovery_points() {
 #[test]
 fn names_agree() {
     let text = scrape();
-    let manual = read("docs/metrics.md");
+    let manual = read("docs/reference/metrics.md");
     assert_eq!(names(&manual), names(&text));
     for file in dashboards::dashboards().map(|(_, file)| file).iter().chain([&alerts::rules()]) {
         assert!(names(file).is_subset(&names(&text)), "{:?}", &names(file) - &names(&text));

@@ -22,7 +22,7 @@ const PAYLOAD_DISKS_MIN: usize = 4;
 /// The settings of a storage node.
 ///
 /// An operator sets them in a configuration file, except `heartbeat`, `disk_retry`, `run_bytes`, `page_max`,
-/// `queue_max` and `knows`. `docs/configuration.md` lists the keys of the file.
+/// `queue_max` and `knows`. `docs/reference/configuration.md` lists the keys of the file.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The node's id, as in its certificate.

@@ -21,7 +21,7 @@ pub enum Remedy {
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $code:literal, $text:literal, $remedy:ident;)*) => {
-        /// Stable numbers. A number is never reused. docs/errors.md has a line for each.
+        /// Stable numbers. A number is never reused. docs/reference/errors.md has a line for each.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[repr(u32)]
         pub enum ErrorCode {
@@ -270,13 +270,13 @@ mod tests {
         assert_eq!(ErrorCode::from_number(u32::MAX), ErrorCode::Internal);
     }
 
-    /// docs/errors.md has a line for each code.
+    /// docs/reference/errors.md has a line for each code.
     #[test]
     fn codes_are_documented() {
-        let page = include_str!("../../docs/errors.md");
+        let page = include_str!("../../docs/reference/errors.md");
         for code in ErrorCode::ALL {
             let line = format!("| {} | `{}` |", code.number(), code.name());
-            assert!(page.contains(&line), "docs/errors.md has no line that begins {line}");
+            assert!(page.contains(&line), "docs/reference/errors.md has no line that begins {line}");
         }
     }
 

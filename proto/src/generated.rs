@@ -399,7 +399,7 @@ pub struct RestoreCounts {
     /// Buckets whose settings had changed, or that were created or deleted.
     #[prost(uint64, tag = "12")]
     pub buckets: u64,
-    /// Buckets that are still not as they were: see docs/protection.md.
+    /// Buckets that are still not as they were: see docs/operators/emergencies/attack-on-a-tenant.md.
     #[prost(uint64, tag = "13")]
     pub buckets_differing: u64,
     /// From level 4 on: versions whose ACL is as it was again.

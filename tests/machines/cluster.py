@@ -30,7 +30,7 @@ while read -r name; do cmp sent/$name received/$name; done <acknowledged
 
 
 def install_packages(machines, directory="/packages"):
-    command = Section("install.md", "Install the packages").command("apt install")
+    command = Section("operators/set-up/install.md", "Install the packages").command("apt install")
     for job in [machine.start(f"cd {directory}; {command}") for machine in machines]:
         job.ok()
 
@@ -63,7 +63,7 @@ class Cluster:
 
     def form(self, disks):
         """`disks` has the words behind each machine's --disk. m2 has a terminal."""
-        first, other = Section("install.md", "Form the cluster").commands()
+        first, other = Section("operators/set-up/install.md", "Form the cluster").commands()
         self.first_command = adapted(first, {DEVICES: disks[0]})
         waiting = self.m1.start(self.first_command)
         self.joins = {}
@@ -77,7 +77,7 @@ class Cluster:
         self.rig.step("the cluster is formed")
 
     def create_bucket(self, shard_size="auto"):
-        page = Section("install.md", "Store the first object")
+        page = Section("operators/set-up/install.md", "Store the first object")
         self.m1.run(adapted(page.command("clusterctl profile create"), {"auto": shard_size}))
         for beginning in ["tenant create", "--tenant dijon bucket create"]:
             self.m1.run(page.command(f"clusterctl {beginning}"))
@@ -117,7 +117,7 @@ class Cluster:
 
     def restart(self, machine, role):
         number = self.machines.index(machine) + 1
-        self.m1.retry(adapted(Section("maintenance.md", "Stop a daemon").command("clusterctl can-stop"), {"node 3": f"{role} {number}"}))
+        self.m1.retry(adapted(Section("operators/routine/maintenance.md", "Stop a daemon").command("clusterctl can-stop"), {"node 3": f"{role} {number}"}))
         machine.run(f"systemctl restart cadole-{role}")
 
     @contextlib.contextmanager
@@ -147,6 +147,6 @@ class Cluster:
 
     def access_key(self):
         """The values for the example of rclone."""
-        added = self.m1.run(Section("install.md", "Store the first object").command("clusterctl --tenant dijon s3 key add"))
+        added = self.m1.run(Section("operators/set-up/install.md", "Store the first object").command("clusterctl --tenant dijon s3 key add"))
         found = re.search(r"AWS_ACCESS_KEY_ID=(\S+) AWS_SECRET_ACCESS_KEY=(\S+)", added)
         return {" KEY ": f" {found[1]} ", " SECRET ": f" {found[2]} "}

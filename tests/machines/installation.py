@@ -35,7 +35,7 @@ def run(rig):
 def first_object(cluster):
     """Types the rest of the installation, and returns the command of rclone."""
     m1 = cluster.m1
-    page = Section("install.md", "Store the first object")
+    page = Section("operators/set-up/install.md", "Store the first object")
     commands = page.commands()
     commands = commands[: commands.index(page.command("rclone")) + 1]
     assert len(cluster.machines) + len(commands) <= COMMANDS_MAX, commands

@@ -25,7 +25,7 @@ def installed(rig, options=""):
 
 def mount_again(cluster, serial, bay):
     guest = cluster.m3
-    unmount, prepare = Section("disks.md", "A disk comes back").commands()
+    unmount, prepare = Section("operators/routine/disks.md", "A disk comes back").commands()
     before = cluster.disk(3, bay)["id"]
     device = guest.plug(serial)
     # systemd unmounts a disk by itself when its device is gone.
@@ -100,7 +100,7 @@ def hang(rig):
 
 def add_an_encrypted_disk(cluster):
     guest = cluster.m3
-    (prepare,) = Section("disk-encryption.md", "Encrypted disks").commands()
+    (prepare,) = Section("operators/routine/disks.md", "Encrypted disks").commands()
     guest.says(adapted(prepare, {"/dev/sdf": guest.plug("disk-f")}) + " --yes --restart", "restarted node 3")
     cluster.wait_for_disks(3, [*BAYS, "bay-05"])
     cluster.m1.retry("clusterctl rebalance --yes")

@@ -36,7 +36,7 @@ def smart(machine):
 
 
 def set_up_backups(machine, refuses_system_disk=True):
-    commands = Section("backup.md", "Back up").commands()
+    commands = Section("operators/protection/metadata-backups.md", "Back up").commands()
     if refuses_system_disk:
         machine.run("touch /etc/cadole/backup.key")
         machine.refuses("systemctl start cadole-backup || { journalctl --sync; journalctl -u cadole-backup; false; }", "mount another")
@@ -64,9 +64,9 @@ def fire_timers(machine):
 def renew_certificates(cluster, roles=("meta", "node")):
     """Gives the daemons of m2 certificates that have passed half of their time, and has them renew those."""
     m1, m2 = cluster.m1, cluster.m2
-    serve = Section("certificates.md", "Certificates").command("cadoled ca serve")
+    serve = Section("operators/protection/certificates.md", "Certificates").command("cadoled ca serve")
     m1.run(f"systemd-run --unit authority --working-directory /etc/cadole {serve}")
-    page = Section("certificates.md", "Renew a certificate")
+    page = Section("operators/protection/certificates.md", "Renew a certificate")
     for role in roles:
         issue = adapted(page.command("cadoled ca issue"), {"meta --id 1": f"{role} --id 2 --days 200", "certs": f"/root/{role}"})
         m1.run(f"cd /etc/cadole; faketime -f -101d {issue}")
@@ -82,7 +82,7 @@ def renew_certificates(cluster, roles=("meta", "node")):
 def second_gateway(cluster, rclone):
     """The access key works at an invited gateway, so that one has the same sealing key. No other machine has."""
     m1, m2 = cluster.m1, cluster.m2
-    page = Section("s3-gateways.md", "Set up a gateway")
+    page = Section("operators/set-up/s3-gateways.md", "Set up a gateway")
     invite = page.command("cadoled setup gateway --invite")
     waiting = m1.start(invite)
     token = waiting.prints(r"--token (\S+)\n")[1]
@@ -100,7 +100,7 @@ def second_gateway(cluster, rclone):
 
 def portal(cluster):
     m1 = cluster.m1
-    set_up, invite = Section("portal-setup.md", "Set up the portal").commands()
+    set_up, invite = Section("operators/set-up/portal-setup.md", "Set up the portal").commands()
     m1.run("echo secret >client.secret")
     m1.says(set_up, "started the portal")
     m1.says(set_up, UNCHANGED)
@@ -121,7 +121,7 @@ def vault(cluster):
     formed = v1.run(f"cadoled init --metas v1 --rack r1 --yes --disk {v1.plug('sdb')} {v1.plug('sdc')}")
     v1.run(re.search(r"clusterctl profile create .*", formed)[0])
 
-    page = Section("vault.md", "Set up")
+    page = Section("operators/protection/vault.md", "Set up")
     v1.run(page.command("clusterctl protect two-persons"))
     reader, importer, chown, *following = page.commands()
     m1.run(f"cd /etc/cadole; {adapted(reader, {'--out source': '--dir ca --out /root/source'})}")
@@ -134,7 +134,7 @@ def vault(cluster):
     for command in following[:-1]:
         v1.run(f"cd /etc/cadole/vault; {command}")
     v1.retry(following[-1])
-    page = Section("vault.md", "Watch")
+    page = Section("operators/protection/vault.md", "Watch")
     v1.retry(adapted(page.command("clusterctl --tenant dijon vault points"), {"share": "archives | grep 'all changes before'"}))
     v1.retry(page.command("clusterctl vault verify --all"))
     v1.run("systemctl stop cadole-vault cadole-node cadole-meta")
@@ -144,7 +144,7 @@ def vault(cluster):
 def maintenance(cluster):
     """The announced absence of a rack wakes nobody. The same absence does without the announcement."""
     m1 = cluster.m1
-    (script,) = Section("monitoring.md", "Prometheus and Grafana").blocks("sh")
+    (script,) = Section("operators/set-up/monitoring.md", "Prometheus and Grafana").blocks("sh")
     m1.run(adapted(script, {"systemctl restart": "sed -i s/15s/1s/ /etc/prometheus/prometheus.yml; systemctl restart"}))
 
     def ask(path):
@@ -157,7 +157,7 @@ def maintenance(cluster):
         return [target["health"] for target in targets] == ["up"] * 8
 
     eventually("Prometheus reads six daemons and two gateways", lambda: is_up(ask("targets").get("activeTargets", [])))
-    page = Section("maintenance.md", "Maintenance")
+    page = Section("operators/routine/maintenance.md", "Maintenance")
     m1.retry(adapted(page.command("clusterctl maintenance start"), {"node 7": "rack r3"}))
     cluster.m3.run("systemctl stop cadole-node cadole-meta")
     exposed = "query?query=cadole_redundancy_bytes%7Bdisks_tolerated=%220%22%7D%3E0"
@@ -174,7 +174,7 @@ def maintenance(cluster):
 
 def add_a_disk(cluster):
     m2 = cluster.m2
-    page = Section("disks.md", "Prepare disks")
+    page = Section("operators/routine/disks.md", "Prepare disks")
     listing, prepare = page.commands()
     device = m2.plug("sdf")
     m2.run(f"mkfs.ext4 -q {device}")
@@ -200,7 +200,7 @@ def add_a_disk(cluster):
 def swap_a_disk(cluster, dead, machine=None, new="sdg"):
     """Returns the output of the command that prepares the new disk."""
     machine = machine or cluster.m2
-    replace, unmount, prepare = Section("disks.md", "Replace a disk").commands()
+    replace, unmount, prepare = Section("operators/routine/disks.md", "Replace a disk").commands()
     waiting = cluster.m1.start(adapted(replace, {"11": dead["id"]}) + " --yes")
     waiting.prints(f"cadoled setup disks {dead['name']}=DEVICE")
     unmount = adapted(unmount, {"bay-04": dead["name"]})

@@ -28,7 +28,7 @@ def run(rig):
 
     with cluster.load():
         upgrade_daemons(cluster)
-    notes = Section("upgrade.md", "From 0.4 to 0.5")
+    notes = Section("operators/routine/upgrade.md", "From 0.4 to 0.5")
     m2.says(notes.command("cadoled config check"), "does not boot if disk bay-01 fails", "does not boot if disk bay-04 fails")
     if rig.plant != "renewal":
         m2.run(notes.command("cadoled config chown"))
@@ -62,7 +62,7 @@ def install_released(cluster):
 def gateway_by_hand(cluster):
     """Returns a command of rclone that has stored objects."""
     m1 = cluster.m1
-    page = Section("install-by-hand.md", "Start a gateway")
+    page = Section("operators/set-up/install-by-hand.md", "Start a gateway")
     create_key, issue = page.commands()
     for_operator, config = page.blocks("toml")
     m1.run(f"cd /etc/cadole; {adapted(create_key, {'~/.config/cadole': '.'})}; {issue}")
@@ -74,7 +74,7 @@ def gateway_by_hand(cluster):
     m1.write("/etc/cadole/s3.toml", re.sub(r"meta-(\d).example.org", r"m\1", config))
     m1.run(page.command("cadoled config chown"))
     m1.run(page.command("systemctl enable"))
-    rclone = Section("install.md", "Store the first object").command("rclone")
+    rclone = Section("operators/set-up/install.md", "Store the first object").command("rclone")
     rclone = adapted(rclone, {**cluster.access_key(), "self-signed.crt": "public.crt"})
     m1.run(rclone)
     return rclone
@@ -89,8 +89,8 @@ def upgrade_daemons(cluster):
     for role in ["meta", "node"]:
         for machine in cluster.machines:
             cluster.restart(machine, role)
-    m1.run(Section("upgrade.md", "Upgrade the daemons").command("systemctl restart cadole-s3"))
-    page = Section("upgrade.md", "Finalize")
+    m1.run(Section("operators/routine/upgrade.md", "Upgrade the daemons").command("systemctl restart cadole-s3"))
+    page = Section("operators/routine/upgrade.md", "Finalize")
     m1.retry(page.command("clusterctl upgrade finalize") + " --yes")
     cluster.rig.log(m1.run(page.command("clusterctl upgrade status")))
     cluster.rig.step("the cluster is upgraded")

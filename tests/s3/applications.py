@@ -1,4 +1,4 @@
-"""Real programs that prune their own data, each set up by its recipe in docs/recipes.md.
+"""Real programs that prune their own data, each set up by its recipe in docs/users/recipes.md.
 
 Each program repeats its work in periods. A period stands for a day or a week of its recipe, and takes at least PERIOD_S here. The ages
 in the program's retention and in the bucket's routine shrink by the same factor.

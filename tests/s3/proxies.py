@@ -1,4 +1,4 @@
-"""The configurations of docs/s3-proxies.md work. Only their addresses and the paths of their certificates are replaced."""
+"""The configurations of docs/operators/set-up/s3-gateways.md work. Only their addresses and the paths of their certificates are replaced."""
 
 import pathlib
 import random
@@ -8,7 +8,7 @@ import urllib.parse
 from gateway import FORM, MIB, Case, exchange, form_body, form_fields, presign, send
 from servers import DOMAIN, Gateway, certificate, directory, free_port, run, start, wait_until_healthy
 
-MANUAL = pathlib.Path(__file__).parents[2] / "docs/s3-proxies.md"
+MANUAL = pathlib.Path(__file__).parents[2] / "docs/operators/set-up/s3-gateways.md"
 
 
 class Proxy:

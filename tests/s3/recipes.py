@@ -23,7 +23,7 @@ PERIODS = 8
 PRUNINGS_MIN = 3
 DOCUMENTS = 200
 ALARM_DEADLINE_S = 10
-RECIPES = pathlib.Path(__file__).parents[2] / "docs/recipes.md"
+RECIPES = pathlib.Path(__file__).parents[2] / "docs/users/recipes.md"
 
 
 class Deletion(typing.NamedTuple):

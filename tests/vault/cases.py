@@ -1,4 +1,4 @@
-"""Operators follow docs/vault.md. tests/tests/clusters/vault.rs runs each class."""
+"""Operators follow docs/operators/protection/vault.md. tests/tests/clusters/vault.rs runs each class."""
 
 import datetime
 import os
@@ -61,7 +61,7 @@ class Fire(WithTenant):
         self.assertEqual(self.at_second.state(), before)
         self.at_second.restic("check --read-data")
         self.at_second.aws(f"s3api get-object --bucket archive --key manual --version-id {older} older")
-        self.assertEqual((self.home / "older").read_bytes(), (FILES / "vault.md").read_bytes())
+        self.assertEqual((self.home / "older").read_bytes(), (FILES / "operators/protection/vault.md").read_bytes())
         self.assertEqual(error_of(self.at_second.s3.delete_object, Bucket="archive", Key="manual", VersionId=older), "AccessDenied")
 
         self.at_second.restic("backup ../tests/s3")
@@ -304,7 +304,7 @@ class Outages(WithTenant):
         self.assertEqual([main.json(restore)["objects"] for _ in range(2)], [2, 0])
         tenant = Tenant(main, main.new_key())
         found = [tenant.s3.get_object(Bucket="archive", Key=key)["Body"].read() for key in tenant.keys("archive")]
-        self.assertEqual(found, [(FILES / name).read_bytes() for name in ["vault.md", "s3.md"]])
+        self.assertEqual(found, [(FILES / name).read_bytes() for name in ["operators/protection/vault.md", "users/s3.md"]])
 
     def test_the_old_site_keeps_its_uncopied_puts_after_a_failback(self):
         main, second, uncopied = self.main, self.second, os.urandom(50_000)

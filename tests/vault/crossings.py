@@ -1,4 +1,4 @@
-"""Recoveries that meet each other, by docs/data-is-gone.md. tests/tests/clusters/vault.rs runs each class."""
+"""Recoveries that meet each other, by docs/operators/emergencies/data-is-gone.md. tests/tests/clusters/vault.rs runs each class."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""Operators follow docs/data-is-gone.md, and type only `clusterctl recover`. tests/tests/clusters/vault.rs runs each class."""
+"""Operators follow docs/operators/emergencies/data-is-gone.md, and type only `clusterctl recover`. tests/tests/clusters/vault.rs runs each class."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""Operators follow docs/encryption.md. tests/tests/clusters/encryption.rs runs each class."""
+"""Operators follow docs/operators/protection/encryption.md. tests/tests/clusters/encryption.rs runs each class."""
 
 import concurrent.futures
 import contextlib

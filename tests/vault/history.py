@@ -1,4 +1,4 @@
-"""One tenant suffers each loss of docs/data-is-gone.md in turn, and the operators follow that page and the pages that it links to.
+"""One tenant suffers each loss of docs/operators/emergencies/data-is-gone.md in turn, and the operators follow that page and the pages that it links to.
 
 After each stage, all versions and settings are compared with the test's own record, and `health` is read at both sites.
 """

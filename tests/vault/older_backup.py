@@ -1,4 +1,4 @@
-"""The restore of a backup whose shards a recoding has released, by "Backups" in docs/recode.md."""
+"""The restore of a backup whose shards a recoding has released, by "Backups" in docs/operators/routine/change-the-erasure-code.md."""
 
 import json
 import os

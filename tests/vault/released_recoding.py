@@ -57,7 +57,7 @@ class OpenWork(WithArchives):
         self.renew_certificates()
         main.start(*METAS, *NODES)
         main.wait_until_readable()
-        # An outage does not count until an operator confirms it: see docs/clocks.md.
+        # An outage does not count until an operator confirms it: see docs/operators/emergencies/wrong-clocks.md.
         self.check_old_shards_are_kept()
         main.retry("protect release-time --yes")
 
@@ -69,7 +69,7 @@ class OpenWork(WithArchives):
             self.main.run(f"cadoled ca issue --role {role} --id {name} --out certs")
 
     def release_old_shards(self):
-        """Follows docs/recode.md: the old shards go when each kept backup knows the new ones."""
+        """Follows docs/operators/routine/change-the-erasure-code.md: the old shards go when each kept backup knows the new ones."""
         main = self.main
         self.wait_until_task_says("the oldest backup")
         (main.dir / "later").mkdir()

@@ -1,4 +1,4 @@
-"""Two sites that differ by a version, as docs/upgrade.md describes them. RELEASED names the directory with the older programs."""
+"""Two sites that differ by a version, as docs/operators/routine/upgrade.md describes them. RELEASED names the directory with the older programs."""
 
 import os
 

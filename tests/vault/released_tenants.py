@@ -1,4 +1,4 @@
-"""Tenants that a release removed, by docs/restore.md, "Removed tenants". RELEASED names the directory with the older programs."""
+"""Tenants that a release removed, by docs/operators/emergencies/restore-a-tenant.md, "Removed tenants". RELEASED names the directory with the older programs."""
 
 from record import CHOSEN, VERSIONED, Record
 from released_sites import CURRENT, FINALIZE, RELEASED, setUpModule  # noqa: F401
@@ -103,7 +103,7 @@ class RemovedTenants(TwoSites):
         self.main.ctl(f"meta backup {BACKUP}")
 
     def upgrade(self):
-        """Follows docs/upgrade.md, "Two sites"."""
+        """Follows docs/operators/routine/upgrade.md, "Two sites"."""
         sites = [self.second, self.main]
         for site in sites:
             site.path = CURRENT

@@ -90,8 +90,8 @@ class Tenant:
         s3.put_bucket_encryption(**archive, ServerSideEncryptionConfiguration={"Rules": [encryption]})
         until = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=90)
         locked = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": until}
-        older = self.put("archive", "manual", (FILES / "vault.md").read_bytes(), **locked, Tagging="state=draft")
-        self.put("archive", "manual", (FILES / "s3.md").read_bytes(), **locked, ContentType="text/markdown", Metadata={"author": "clerk"})
+        older = self.put("archive", "manual", (FILES / "operators/protection/vault.md").read_bytes(), **locked, Tagging="state=draft")
+        self.put("archive", "manual", (FILES / "users/s3.md").read_bytes(), **locked, ContentType="text/markdown", Metadata={"author": "clerk"})
         self.put("archive", "evidence", b"held", ObjectLockLegalHoldStatus="ON", Tagging="case=7")
         self.put("archive", "withdrawn", b"hidden")
         s3.delete_object(**archive, Key="withdrawn")

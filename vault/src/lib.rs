@@ -1,4 +1,4 @@
-//! Copies versions between stores. `docs/vault.md` is the manual, and `meta::state::sites` has the rules.
+//! Copies versions between stores. `docs/operators/protection/vault.md` is the manual, and `meta::state::sites` has the rules.
 //!
 //! The [`Puller`] keeps a vault up to date. It has no state of its own: its progress is in the vault's metadata, so it may die at
 //! any time. It is not trusted either: the vault accepts a recovery point only if its own rows have the digest that the source has

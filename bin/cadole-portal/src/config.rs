@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use crate::web::origin::{Origin, is_confidential};
 
-/// The format is TOML. An unknown key is an error. `docs/portal-setup.md` explains each key; a test compares the page with the code.
+/// The format is TOML. An unknown key is an error. `docs/operators/set-up/portal-setup.md` explains each key; a test compares the page with the code.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
@@ -141,7 +141,7 @@ impl Config {
             Some(provider) => provider.check()?,
             None if config.development => {}
             None => bail!(
-                "[provider] is missing, so nobody could sign in: docs/identity-providers.md has examples"
+                "[provider] is missing, so nobody could sign in: docs/operators/set-up/portal-setup.md has examples"
             ),
         }
         Ok(config)
@@ -197,8 +197,7 @@ impl ProviderConfig {
 mod tests {
     use super::*;
 
-    const PAGE: &str = include_str!("../../../docs/portal-setup.md");
-    const PROVIDERS: &str = include_str!("../../../docs/identity-providers.md");
+    const PAGE: &str = include_str!("../../../docs/operators/set-up/portal-setup.md");
     const TOP: &str = "listen = '127.0.0.1:8080'\nurl = 'https://portal.example.org'\n\
                        gateways = ['http://127.0.0.1:9100']\ns3_url = 'https://s3.example.org'\n";
     const PROVIDER: &str = "name = 'ID'\nissuer = 'https://id.example.org'\nclient_id = 'portal'\n\
@@ -213,13 +212,8 @@ mod tests {
     fn the_manual_matches() {
         let inline = format!("{TOP}provider = {{ {} }}\n", PROVIDER.trim().replace('\n', ", "));
         daemon::config::page::check(PAGE, "## Configuration", &inline, read);
-        daemon::config::page::check(
-            PROVIDERS,
-            "## `[provider]`",
-            &format!("{TOP}[provider]\n{PROVIDER}"),
-            read,
-        );
-        let examples = PROVIDERS.split("```").filter_map(|block| block.strip_prefix("toml\n[provider]"));
+        daemon::config::page::check(PAGE, "### `[provider]`", &format!("{TOP}[provider]\n{PROVIDER}"), read);
+        let examples = PAGE.split("```").filter_map(|block| block.strip_prefix("toml\n[provider]"));
         let valid: Vec<_> = examples.map(|keys| read(&format!("{TOP}[provider]{keys}")).unwrap()).collect();
         assert_eq!(valid.len(), 4);
     }

@@ -4,7 +4,7 @@
 //! start is better than a setting that silently has no effect.
 //!
 //! This module defines the keys. Their defaults and ranges come from [`meta::Options`] and [`node::Options`], into
-//! which the sections `[meta]` and `[node]` are converted. `docs/configuration.md` explains each key; a test compares
+//! which the sections `[meta]` and `[node]` are converted. `docs/reference/configuration.md` explains each key; a test compares
 //! the page with the code.
 
 use std::fmt;
@@ -64,7 +64,7 @@ impl Default for Network {
 /// The power sensors of a storage node, and the model for the parts that it cannot measure.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
-#[allow(missing_docs, reason = "docs/configuration.md explains each key")]
+#[allow(missing_docs, reason = "docs/reference/configuration.md explains each key")]
 pub struct Power {
     pub sysfs: PathBuf,
     pub processor_watts: u16,
@@ -90,7 +90,7 @@ fn is_default<T: Default + PartialEq>(section: &T) -> bool {
 /// A metadata server.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[allow(missing_docs, reason = "docs/configuration.md explains each key")]
+#[allow(missing_docs, reason = "docs/reference/configuration.md explains each key")]
 pub struct Meta {
     pub id: MetaId,
     pub listen: String,
@@ -139,7 +139,7 @@ pub struct Meta {
 /// A storage node.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[allow(missing_docs, reason = "docs/configuration.md explains each key")]
+#[allow(missing_docs, reason = "docs/reference/configuration.md explains each key")]
 pub struct Node {
     pub id: NodeId,
     #[serde(default = "defaults::site")]
@@ -199,7 +199,7 @@ impl From<DiskEngine> for EngineChoice {
 /// A disk of a storage node.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[allow(missing_docs, reason = "docs/configuration.md explains each key")]
+#[allow(missing_docs, reason = "docs/reference/configuration.md explains each key")]
 pub struct Disk {
     pub name: Label,
     pub path: PathBuf,
@@ -485,7 +485,7 @@ mod tests {
 
     use super::*;
 
-    const PAGE: &str = include_str!("../../../docs/configuration.md");
+    const PAGE: &str = include_str!("../../../docs/reference/configuration.md");
     const NODE: &str = r#"
         [tls]
         ca = "ca.crt"
@@ -585,7 +585,7 @@ mod tests {
         }
     }
 
-    /// `docs/configuration.md` has each key of a daemon, with its default and range.
+    /// `docs/reference/configuration.md` has each key of a daemon, with its default and range.
     #[test]
     fn page_is_right() {
         // A new section needs a table here and on the page.

@@ -170,7 +170,7 @@ impl Error {
         }
     }
 
-    /// The error code of the cluster, if the cluster gave one. Each code has a line in `docs/errors.md`.
+    /// The error code of the cluster, if the cluster gave one. Each code has a line in `docs/reference/errors.md`.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Config(_) | Self::Credentials(_) | Self::Network(_) => None,

@@ -7,7 +7,7 @@ use proto::InvalidInput;
 
 use crate::{Gain, Obstacle, Present, Proposal, Wish, profile_named, usual_profiles};
 
-/// The largest state of one Raft group; see `docs/sizing.md`.
+/// The largest state of one Raft group; see `docs/operators/set-up/sizing.md`.
 pub(crate) const METADATA_BYTES_MAX: f64 = 250e9;
 /// A safer profile is worth this many more disks, in percent.
 const SAFER_PERCENT: u64 = 2;

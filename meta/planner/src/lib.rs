@@ -2,7 +2,7 @@
 //!
 //! For each profile, the planner builds a cluster map, forms groups with the production placement, and asks [`placement::Layout`]
 //! for the room for data and for repairs. Only times and risks have models of their own. Everything here is
-//! a pure function. `docs/planning.md` describes the models and their limits.
+//! a pure function. `docs/operators/set-up/planning.md` describes the models and their limits.
 
 // Estimates need no more than the 53 bits of a float, and casts to integers saturate.
 #![allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]

@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::shape::Shape;
 use crate::{Hardware, Obstacle, Repair, Wish};
 
-/// The most disks of a cluster; see `docs/sizing.md`.
+/// The most disks of a cluster; see `docs/operators/set-up/sizing.md`.
 pub(crate) const DISKS_MAX: u32 = 2_000;
 /// Forming groups takes a time in proportion to slots times nodes. So the map of a larger site is a scale model, with all racks,
 /// and about this many nodes and disks.

@@ -320,7 +320,7 @@ impl<S: Kvs> Restore<S> {
 fn with_way_out(index: u64, problem: impl std::fmt::Display) -> io::Error {
     io::Error::other(format!(
         "{problem}. As a last resort, `clusterctl meta recover` and `meta restore` discard this entry and all later ones with \
-         --before-entry {index}: see docs/recovery.md"
+         --before-entry {index}: see docs/operators/emergencies/metadata-servers-are-down.md"
     ))
 }
 

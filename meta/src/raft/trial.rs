@@ -43,7 +43,7 @@ pub(super) struct Effort {
 /// A command has panicked, would break an invariant, or could not read the store.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "entry {index} of the log ({subject}) cannot be applied: {error}; docs/invariants.md says what to do"
+    "entry {index} of the log ({subject}) cannot be applied: {error}; docs/reference/invariants.md says what to do"
 )]
 pub(crate) struct TrialError {
     pub(super) index: u64,

@@ -103,7 +103,7 @@ fn breaches(status: &wire::GetStatusReply, list: &mut List) {
             "COMMAND_FAILED",
             subject,
             text,
-            "other commands go on; report this message, as docs/invariants.md describes",
+            "other commands go on; report this message, as docs/reference/invariants.md describes",
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Metrics in the OpenMetrics format. docs/metrics.md lists them.
+//! Metrics in the OpenMetrics format. docs/reference/metrics.md lists them.
 //!
 //! Each scrape makes a new [`Metrics`] from the present state, so a disk that is gone leaves no series behind. Labels name
 //! daemons, disks, tenants, calls and codes, and never objects. Only recovery points name buckets, and the status limits

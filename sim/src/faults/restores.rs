@@ -90,7 +90,7 @@ async fn try_to_back_up(cluster: &Cluster, draws: &Stream) -> Attempt<Bytes> {
     Ok(file.into())
 }
 
-/// Follows the steps of `docs/metadata-restore.md`. Without a file, `first` keeps its disk.
+/// Follows the steps of `docs/operators/emergencies/restore-the-metadata.md`. Without a file, `first` keeps its disk.
 pub(crate) async fn lose_and_restore(cluster: &Cluster, first: &Arc<MetaHost>, file: Option<Bytes>) {
     let metas = victims::metas(cluster);
     let host = first.process.host();

@@ -1,4 +1,4 @@
-//! An operator makes a backup during the storm. After the audit, the metadata is lost, and operators follow docs/metadata-restore.md.
+//! An operator makes a backup during the storm. After the audit, the metadata is lost, and operators follow docs/operators/emergencies/restore-the-metadata.md.
 //!
 //! Slots have moved since the backup, and disks and servers were replaced. The disks have the versions that were alive at the
 //! loss, so the salvage has to bring back each larger object, and the scrub has to complete each extent that can be decoded.

@@ -1,4 +1,4 @@
-//! The seeks that each kind of work costs on hard disks. With `--nocapture`, these tests print the figures of docs/sizing-disks.md.
+//! The seeks that each kind of work costs on hard disks. With `--nocapture`, these tests print the figures of docs/operators/set-up/sizing.md.
 
 use bytes::Bytes;
 use client::{GetOptions, PutOptions};

@@ -10,7 +10,7 @@
 //! * [`journal`]: the events and findings of a run, which [`page`] draws.
 //! * [`run`]: the phases of a run. [`sandbox`] starts each run in its own process and namespaces.
 //!
-//! docs/chaos.md is the manual.
+//! docs/users/chaos-tests.md is the manual.
 
 // This program uses real processes, files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]

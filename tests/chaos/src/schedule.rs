@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_each_kind() {
-        let manual = include_str!("../../../docs/chaos.md");
+        let manual = include_str!("../../../docs/users/chaos-tests.md");
         for kind in Kind::value_variants() {
             assert!(manual.contains(&format!("`{kind}`")), "{kind}");
         }

@@ -1,4 +1,4 @@
-//! The replacement of the certificate authority, by the runbooks of docs/authority.md.
+//! The replacement of the certificate authority, by the runbooks of docs/operators/protection/certificate-authority.md.
 
 use std::fs;
 

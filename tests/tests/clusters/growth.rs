@@ -1,4 +1,4 @@
-//! A cluster grows from one machine to six racks under load, by the commands of docs/nodes.md.
+//! A cluster grows from one machine to six racks under load, by the commands of docs/operators/routine/nodes.md.
 
 use std::time::Duration;
 

@@ -13,7 +13,7 @@ fn plan(options: &str) -> Said {
 
 #[test]
 fn a_plan_needs_no_cluster() {
-    let manual = include_str!("../../../docs/planning.md");
+    let manual = include_str!("../../../docs/operators/set-up/planning.md");
     let example = manual.split("$ clusterctl plan ").nth(1).and_then(|rest| rest.split_once("…\n"));
     let (options, output) = example.and_then(|(example, _)| example.split_once('\n')).expect("an example");
     let printed = plan(options).ok().out;

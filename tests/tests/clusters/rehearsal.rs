@@ -141,7 +141,7 @@ async fn an_attack_is_noticed_stopped_and_undone() {
     let plan = cluster.run(&format!("{late} --dry-run")).ok().out;
     assert!(plan.contains("is not undone"), "{plan}");
 
-    let commands = runbook("protection.md", "A stolen access key", time);
+    let commands = runbook("operators/emergencies/attack-on-a-tenant.md", "A stolen access key", time);
     let changing = commands.iter().filter(|command| !command.starts_with("tenant incident"));
     assert!((1..=4).contains(&changing.count()), "{commands:?}");
     for command in commands {
@@ -233,7 +233,7 @@ async fn stolen_certificates_are_stopped() {
     let time = Timestamp::from_millis(actor["first_ms"].as_u64().expect("a time") - 1).to_exact_string();
     cluster.run("--tenant demo cert revoke-all tenant/dijon --yes").failed_with(&["belongs to tenant dijon"]);
     cluster.run("cert revoke-all tenant/djion --yes").failed_with(&["no tenant djion"]);
-    for command in runbook("certificates.md", "A stolen tenant certificate", &time) {
+    for command in runbook("operators/protection/certificates.md", "A stolen tenant certificate", &time) {
         cluster.run(&command).ok();
     }
     wait_until_revoked(&thief).await;
@@ -243,7 +243,7 @@ async fn stolen_certificates_are_stopped() {
     for line in ["cert revoke certs/meta-1.crt --yes", "protect full-disks purge-early --yes"] {
         assert_eq!(run_as(&thief, line).code, Some(6), "{line} waits for a second operator");
     }
-    for command in runbook("certificates.md", "A stolen operator certificate", &time) {
+    for command in runbook("operators/protection/certificates.md", "A stolen operator certificate", &time) {
         run_as(&alice, &command).ok();
     }
     wait_until_revoked(&thief).await;

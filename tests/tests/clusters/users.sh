@@ -43,7 +43,7 @@ for directory in $data; do as cadole touch "$directory/inner/file"; done
 refused cadoled config chown --root "$root" etc/cadole/meta.toml
 [ "$(shared)" = 5 ]
 
-# The steps of docs/upgrade.md.
+# The steps of docs/operators/routine/upgrade.md.
 for pair in s3:gateway meta:meta node:node; do
     role=${pair%:*}
     (cd etc/cadole; cp certs/ca.crt "certs/${pair#*:}"-* "$role/"; sed -i "s|certs/|$role/|" "$role.toml")
@@ -69,7 +69,7 @@ refused as_backup test -w etc/cadole/meta/meta-1.key -o -w etc/cadole/meta -o -x
 echo 'gateways = []' >portal.toml
 cadoled config chown --root "$root" portal.toml 2>&1 | grep -q 'configures a portal'
 
-# The steps of docs/install.md for the puller.
+# The steps of docs/operators/set-up/install.md for the puller.
 cadoled ca issue --dir etc/cadole/ca --role importer --id vault-1 --out etc/cadole/vault/importer
 chown -R "$(id_of cadole-vault)" etc/cadole/vault/importer
 as cadole-vault test -r etc/cadole/vault/importer/importer-vault-1.key -a ! -w etc/cadole/vault

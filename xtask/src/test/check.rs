@@ -120,7 +120,7 @@ mod tests {
             ("keys/src/lib.rs", "keys s3 vault cadole-s3", "meta daemons"),
             ("s3/src/lib.rs", "s3 cadole-s3", "meta daemons vault import backup"),
             ("sim/host/src/lib.rs", "simhost client", "s3"),
-            ("docs/errors.md", "proto clusterctl", "meta codec"),
+            ("docs/reference/errors.md", "proto clusterctl", "meta codec"),
             ("deploy/grafana/cluster.json", "monitor", "meta"),
             ("Cargo.lock", "proto codec xtask", ""),
         ] {

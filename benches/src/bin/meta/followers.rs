@@ -83,7 +83,7 @@ pub(crate) async fn catch_up(bench: &Bench<'_>, id: u64, commits_per_s: u32) -> 
     Ok(server)
 }
 
-/// Follows docs/metadata-restore.md.
+/// Follows docs/operators/emergencies/restore-the-metadata.md.
 async fn restore(bench: &Bench<'_>) -> anyhow::Result<Server> {
     (1..=3).try_for_each(|id| fs::remove_dir_all(bench.dir.join(format!("meta-{id}"))))?;
     let _followers = [start(bench, 2)?, start(bench, 3)?];

@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 use portal::PortalConfig;
 
-/// The format is TOML. An unknown key is an error. `docs/configuration.md` explains each key; a test compares the page with the code.
+/// The format is TOML. An unknown key is an error. `docs/reference/configuration.md` explains each key; a test compares the page with the code.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
@@ -181,7 +181,7 @@ mod tests {
 
     use super::*;
 
-    const PAGE: &str = include_str!("../../../../docs/configuration.md");
+    const PAGE: &str = include_str!("../../../../docs/reference/configuration.md");
     const GOOD: &str = "listen = \"127.0.0.1:9000\"\nmetas = [\"h:1\"]\nprofile = \"rs-4-2\"\nsealing_key = \"s3.key\"\n\
                         [tls]\nca = \"ca\"\ncertificate = \"c\"\nkey = \"k\"\n";
 
@@ -241,7 +241,7 @@ mod tests {
         }
     }
 
-    /// `docs/configuration.md` has each key of a gateway, with its default and range.
+    /// `docs/reference/configuration.md` has each key of a gateway, with its default and range.
     #[test]
     fn page_is_right() {
         let dir = tempfile::tempdir().expect("a directory");

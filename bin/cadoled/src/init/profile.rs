@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proto::wire;
 
-/// The codes as `k` and `m`, the most economical ones first. `docs/requirements.md` compares the first three.
+/// The codes as `k` and `m`, the most economical ones first. `docs/operators/set-up/requirements.md` compares the first three.
 const CODES: [(usize, usize); 6] = [(10, 4), (8, 4), (4, 2), (2, 2), (1, 2), (1, 1)];
 /// The failure domains, the safest one first.
 const DOMAINS: [&str; 3] = ["rack", "node", "disk"];

@@ -66,7 +66,7 @@ pub(crate) fn add_gateway(files: &Files, name: &GatewayName, host: &HostName) ->
     let file = directory(files).join("prometheus.yml");
     if !file.exists() {
         return Ok(format!(
-            "have Prometheus read the gateway's metrics at {target}: docs/monitoring.md says how"
+            "have Prometheus read the gateway's metrics at {target}: docs/operators/set-up/monitoring.md says how"
         ));
     }
     let text = os::text::read(&file).with_context(|| format!("cannot read {}", file.display()))?;

@@ -40,7 +40,7 @@ impl Daemon {
             daemon::config::parse(&text).map_err(|error| anyhow!("{}: {error}", file.display()))?;
         ensure!(
             !table.contains_key("gateways"),
-            "{} configures a portal, whose files stay with root: let the group cadole-portal read them (docs/portal-setup.md)",
+            "{} configures a portal, whose files stay with root: let the group cadole-portal read them (docs/operators/set-up/portal-setup.md)",
             file.display()
         );
         let path = |key: &&str| {

@@ -231,10 +231,10 @@ mod tests {
         }
     }
 
-    /// `docs/measure.md` names every workload, and no option that does not exist.
+    /// `docs/operators/routine/measure.md` names every workload, and no option that does not exist.
     #[test]
     fn the_page_is_right() {
-        let page = include_str!("../../../../docs/measure.md");
+        let page = include_str!("../../../../docs/operators/routine/measure.md");
         let words = page.split(|c: char| !c.is_ascii_alphabetic() && c != '-');
         let named: Vec<&str> =
             words.filter_map(|word| word.strip_prefix("--")).filter(|word| *word != "-").collect();

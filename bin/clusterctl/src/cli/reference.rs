@@ -1,10 +1,10 @@
-//! Generates `docs/commands.md` from the help.
+//! Generates `docs/reference/commands.md` from the help.
 
 use super::catalogue::{self, GROUPS};
 use super::help::grammar;
 use super::words::descendants;
 
-const FILE: &str = "../../docs/commands.md";
+const FILE: &str = "../../docs/reference/commands.md";
 
 fn page() -> String {
     let mut grammar = grammar();
@@ -54,6 +54,6 @@ fn the_reference_is_that_of_the_help() {
     let page = page();
     if std::fs::read_to_string(FILE).ok().as_ref() != Some(&page) {
         std::fs::write(FILE, page).expect("written");
-        panic!("docs/commands.md was outdated, and is generated anew: commit it");
+        panic!("docs/reference/commands.md was outdated, and is generated anew: commit it");
     }
 }

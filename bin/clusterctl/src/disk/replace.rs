@@ -147,7 +147,7 @@ fn steps(old: &wire::Disk, has_new: bool) -> String {
         lines.push("  4. the new disk registers and gets a new id; this command waits".to_owned());
     }
     lines.push(format!("  {}. the cluster restores full redundancy; this command waits", lines.len()));
-    lines.push("the old disk keeps its data: destroy its encryption key before it leaves the building (docs/disk-encryption.md)".to_owned());
+    lines.push("the old disk keeps its data: destroy its encryption key before it leaves the building (docs/operators/routine/disks.md)".to_owned());
     lines.join("\n")
 }
 

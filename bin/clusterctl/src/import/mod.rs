@@ -1,4 +1,4 @@
-//! `clusterctl import s3`: copies a bucket from any S3 store. `docs/import.md` is the manual.
+//! `clusterctl import s3`: copies a bucket from any S3 store. `docs/operators/set-up/import.md` is the manual.
 //!
 //! The crate `import` has the rules. This module has the command line, the files, the S3 client for the source, and the output.
 

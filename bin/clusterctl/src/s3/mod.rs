@@ -1,4 +1,4 @@
-//! `clusterctl s3`: access keys, and the encryption of objects. `docs/encryption.md` is the manual of the encryption.
+//! `clusterctl s3`: access keys, and the encryption of objects. `docs/operators/protection/encryption.md` is the manual of the encryption.
 
 pub(crate) mod copies;
 pub(crate) mod encryption;

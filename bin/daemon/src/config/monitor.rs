@@ -10,7 +10,7 @@ use super::check_address;
 /// The addresses of the metrics and of the status page.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
-#[allow(missing_docs, reason = "docs/configuration.md explains each key")]
+#[allow(missing_docs, reason = "docs/reference/configuration.md explains each key")]
 pub struct Monitor {
     pub metrics: Option<String>,
     pub page: Option<String>,

@@ -1,4 +1,4 @@
-//! Lets the tests of each daemon compare `docs/configuration.md` with its code: each table has exactly one row for every key
+//! Lets the tests of each daemon compare `docs/reference/configuration.md` with its code: each table has exactly one row for every key
 //! of the code, with the same default and range.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "only tests call this module")]

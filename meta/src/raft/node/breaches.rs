@@ -23,7 +23,7 @@ use crate::raft::trial::TrialError;
 use crate::raft::types::{LogId, Proposal};
 
 /// The log message of a breach. Tests fail if they find it.
-pub const BREACH_LOGGED: &str = "a command is refused because of a bug: follow docs/invariants.md";
+pub const BREACH_LOGGED: &str = "a command is refused because of a bug: follow docs/reference/invariants.md";
 
 /// The number of breaches that the status has.
 const KEPT_MAX: usize = 16;
@@ -101,7 +101,7 @@ impl<E: DaemonEnv> RaftNode<E> {
         } else if may_ask && self.fails_alone(caller, last, command).await {
             format!(
                 "the state of this server is damaged, since the other servers can apply a command that fails here ({}: {}): \
-                 replace this server, as docs/invariants.md describes",
+                 replace this server, as docs/reference/invariants.md describes",
                 failed.subject, failed.error
             )
         } else {

@@ -5,7 +5,7 @@
 //!
 //! A command that would break an invariant is a bug, or has met a damaged store. Nothing of it is written. The leader finds that in
 //! its trial, and does not propose the command. The message has the number of the invariant and the values.
-//! `docs/invariants.md` explains each number.
+//! `docs/reference/invariants.md` explains each number.
 //!
 //! [`verify`] checks the same invariants from all rows, for tests and the simulator. [`snapshot`] checks that commands could have led
 //! from a server's own state to a snapshot of its leader.

@@ -313,7 +313,7 @@ fn damaged_rows_stop_the_server() {
 /// The page for operators has a line for each invariant, and no other lines.
 #[test]
 fn invariants_are_documented() {
-    let page = include_str!("../../../../docs/invariants.md");
+    let page = include_str!("../../../../docs/reference/invariants.md");
     let lines = page.lines().filter_map(|line| line.strip_prefix("| INV-")?.split_once(' '));
     let documented: Vec<u8> = lines.map(|(number, _)| number.parse().unwrap()).collect();
     let known: Vec<u8> = Invariant::ALL.iter().map(|invariant| invariant.number()).collect();

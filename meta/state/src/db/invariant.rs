@@ -9,7 +9,7 @@ use crate::db::error::corrupt;
 macro_rules! invariants {
     ($($(#[$doc:meta])* $name:ident = $number:literal;)*) => {
         /// The invariants of the state. Their numbers are stable: new numbers are added, and none is used again.
-        /// docs/invariants.md has a line for each.
+        /// docs/reference/invariants.md has a line for each.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[repr(u8)]
         pub enum Invariant {
@@ -57,7 +57,7 @@ invariants! {
 }
 
 impl Invariant {
-    /// The number in messages and in docs/invariants.md.
+    /// The number in messages and in docs/reference/invariants.md.
     pub const fn number(self) -> u8 {
         self as u8
     }

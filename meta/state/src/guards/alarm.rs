@@ -1,4 +1,4 @@
-//! The alarm for mass deletions, from level 5 on. `docs/protection.md` states its rules for operators.
+//! The alarm for mass deletions, from level 5 on. `docs/operators/emergencies/attack-on-a-tenant.md` states its rules for operators.
 //!
 //! A tenant has several programs, and each has its own bucket and its own habits. One count for all of them would let the pruning of
 //! one hide an attack on another. So each bucket is judged against its own size, and each author that stands out in it becomes a

@@ -1,4 +1,4 @@
-//! The rules that keep a single person, key or server from destroying data. `docs/security.md` has the threat model.
+//! The rules that keep a single person, key or server from destroying data. `docs/auditors/security.md` has the threat model.
 //!
 //! | module | rule |
 //! | --- | --- |

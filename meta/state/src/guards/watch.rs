@@ -1,4 +1,4 @@
-//! Watches each change of a tenant, from level 3 on. `docs/protection.md` describes the effects for operators.
+//! Watches each change of a tenant, from level 3 on. `docs/operators/emergencies/attack-on-a-tenant.md` describes the effects for operators.
 //!
 //! An intruder uses the same commands as the tenant's programs, so no single handler can be trusted to notice an attack. Instead, each
 //! handler runs between two steps. [`begin_watch`](GuardLayer::begin_watch) asks the [freeze](super::freeze), and names the author.

@@ -1,4 +1,4 @@
-//! A vault and its source. `docs/vault.md` describes them for operators.
+//! A vault and its source. `docs/operators/protection/vault.md` describes them for operators.
 //!
 //! A vault keeps its copies apart from its own buckets, in the table `copies`. Each row there names the recovery points that have
 //! it. A puller changes only the *open point* of a collection, and completes it with the digest that the source has stated. So

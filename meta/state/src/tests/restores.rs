@@ -500,7 +500,7 @@ fn a_restore_keeps_the_lock_of_an_undeleted_version() {
         assert_eq!(wrong.iter().any(|text| text.starts_with("INV-14")), level == 3, "{wrong:?}");
         assert_eq!(cluster.state.bucket("t", "b").unwrap().lock.is_some(), level == 4);
 
-        // These are the steps of docs/invariants.md.
+        // These are the steps of docs/reference/invariants.md.
         cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: 4 }));
         let retention =
             message!(Retention, mode: LockMode::Compliance, until_ms: cluster.now_ms + DAY_MS + 1_000);

@@ -60,7 +60,7 @@ impl Sites {
         self.carry_out(&restore, rows).await
     }
 
-    /// Restores the newest point of the clients' bucket as docs/data-is-gone.md says. Its copies have to replace the salvaged objects.
+    /// Restores the newest point of the clients' bucket as docs/operators/emergencies/data-is-gone.md says. Its copies have to replace the salvaged objects.
     pub(super) async fn restore_after_salvage(&self, operator: Client) -> Checked {
         let bucket = Collection::new(TENANT, BUCKET);
         let points = self.lasting_points(SECOND_SITE);

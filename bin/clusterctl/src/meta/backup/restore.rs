@@ -314,7 +314,7 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
     if losses.recoded > 0 || losses.has_map_changed {
         lines.push(format!(
             "recoded  {} in the groups that this state knows; newer groups are not counted. If data was recoded and this backup is older than those that `meta backup` \
-             keeps, `clusterctl meta salvage` has to rebuild that data within 7 days: see \"Backups\" in docs/recode.md",
+             keeps, `clusterctl meta salvage` has to rebuild that data within 7 days: see \"Backups\" in docs/operators/routine/change-the-erasure-code.md",
             count(losses.recoded, "extent")
         ));
     }

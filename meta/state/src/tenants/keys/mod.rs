@@ -1,4 +1,4 @@
-//! The wrapped keys of tenants, from level 3 on. `docs/encryption.md` describes them for operators.
+//! The wrapped keys of tenants, from level 3 on. `docs/operators/protection/encryption.md` describes them for operators.
 //!
 //! This module keeps the keys, since each new version is checked against them. The commands that add, rotate and erase them are a
 //! [feature](crate::features::keys).
