@@ -173,7 +173,8 @@ impl<E: DaemonEnv> Guard<E> {
         tracing::error!(
             leader,
             alarm = text,
-            "another metadata server may be compromised: follow docs/auditors/security.md"
+            "another metadata server may be compromised: \
+             follow docs/operators/emergencies/metadata-server-is-compromised.md"
         );
         self.ignored_until.lock().insert(leader, self.env.clock().now().after(IGNORED_FOR));
         self.root.local().tally().raise_alarm(text.clone());

@@ -23,7 +23,9 @@ pub(super) fn protection(status: &wire::GetStatusReply) -> Vec<Problem> {
         code: "META_REFUSED",
         subject: Subject::Cluster,
         text: format!("at {}, {}", Timestamp::from_millis(alarm.time_ms), alarm.text),
-        next: "a metadata server may be compromised: follow docs/auditors/security.md".to_owned(),
+        next: "a metadata server may be compromised: \
+               follow docs/operators/emergencies/metadata-server-is-compromised.md"
+            .to_owned(),
     });
     // A return of the clocks leaves a small rest.
     let held = (protection.held_back_ms > UNWITNESSED_MS_MAX).then(|| Problem {
