@@ -11,6 +11,7 @@ use anyhow::Context;
 use support::run::{self, Profile};
 use support::{packages, tree};
 
+use crate::manual;
 use crate::release::libraries::Libraries;
 use crate::release::licenses;
 
@@ -29,9 +30,6 @@ const PROGRAMS: [(&str, &str); 5] = [
     ("clusterctl", CLIENT),
     (run::CHAOS, CHAOS),
 ];
-
-/// The pages at the top of the repository that join the manual.
-const TOP_PAGES: [&str; 2] = ["CHANGELOG.md", "SECURITY.md"];
 
 /// Files and folders of the repository, with their places in the package of the servers.
 const FILES: [(&str, &str); 11] = [
@@ -66,7 +64,7 @@ pub(crate) fn build(profile: Profile) -> anyhow::Result<Vec<PathBuf>> {
         stage.add_help(&bin, program, package)?;
     }
     stage.add_files()?;
-    stage.add_manual()?;
+    manual::install(&stage.root(SERVERS).join(MANUAL))?;
     // The other packages depend on that of the client, so each installation has this file.
     let licenses = stage.place(CLIENT, "usr/share/doc/cadole-client/third-party-licenses.txt")?;
     fs::write(licenses, licenses::text(&Libraries::of_programs(profile)?)?)?;
@@ -99,7 +97,7 @@ pub(crate) fn build_for_tests() -> anyhow::Result<PathBuf> {
         stage.add_help(&bin, program, package)?;
     }
     stage.add_files()?;
-    stage.add_manual()?;
+    manual::install(&stage.root(SERVERS).join(MANUAL))?;
     let out = bin.join("packages");
     tree::clear(&out)?;
     fs::create_dir_all(&out)?;
@@ -125,45 +123,6 @@ pub(crate) fn lint(built: &[PathBuf]) -> anyhow::Result<Command> {
     let mut lintian = run::words("lintian --fail-on error");
     lintian.args(built);
     Ok(lintian)
-}
-
-/// The package has no sources, so the manual's links to them become text. `up` leads from `dir` to the top of the repository.
-fn unlink_sources(dir: &Path, up: &str) -> anyhow::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            unlink_sources(&path, &format!("../{up}"))?;
-        } else if path.extension().is_some_and(|extension| extension == "md") {
-            let page = with_top_pages_in_manual(&fs::read_to_string(&path)?, up);
-            fs::write(&path, without_links(&page, up))?;
-        }
-    }
-    Ok(())
-}
-
-/// The page with links to [`TOP_PAGES`] that lead one directory less far up, to the top of the manual.
-fn with_top_pages_in_manual(page: &str, up: &str) -> String {
-    let to_manual = up.strip_prefix("../").unwrap_or(up);
-    let mut page = page.to_owned();
-    for name in TOP_PAGES {
-        page = page.replace(&format!("]({up}{name}"), &format!("]({to_manual}{name}"));
-    }
-    page
-}
-
-/// The page without the links whose targets begin with `up`.
-fn without_links(page: &str, up: &str) -> String {
-    let definition = format!("]: {up}");
-    let mut page: String = page.split_inclusive('\n').filter(|line| !line.contains(&definition)).collect();
-    while let Some((before, after)) = page.split_once(&format!("]({up}"))
-        && let Some((before, text)) = before.rsplit_once('[')
-        && let Some((path, after)) = after.split_once(')')
-    {
-        let place =
-            if text.trim_matches('`') == path { String::new() } else { format!(" (`{path}` in the source)") };
-        page = format!("{before}{text}{place}{after}");
-    }
-    page
 }
 
 /// The work directory.
@@ -258,19 +217,6 @@ impl Stage {
         Ok(())
     }
 
-    /// Adds the manual and [`TOP_PAGES`], with links that work in the package.
-    fn add_manual(&self) -> anyhow::Result<()> {
-        let repository = run::root()?;
-        self.copy(&repository.join("docs"), SERVERS, MANUAL)?;
-        let manual = self.root(SERVERS).join(MANUAL);
-        unlink_sources(&manual, "../")?;
-        for name in TOP_PAGES {
-            let page = fs::read_to_string(repository.join(name))?;
-            fs::write(manual.join(name), page.replace("](docs/", "]("))?;
-        }
-        Ok(())
-    }
-
     /// Adds the files that every package must have, and writes the package into `out`. Returns its path.
     fn pack(&self, package: &str, compression: &str, out: &Path) -> anyhow::Result<PathBuf> {
         let (root, docs) = (self.root(package), format!("usr/share/doc/{package}"));
@@ -304,27 +250,5 @@ impl Stage {
                 .arg(&path),
         )?;
         Ok(path)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    /// Links within the manual stay, and a path is named once.
-    #[test]
-    fn links_to_the_source_become_text() {
-        let page = "[S3](../s3.md), [tests](../../sim) and [`os`](../../os)\n[`env`]: ../../env\n";
-        assert_eq!(
-            super::without_links(page, "../../"),
-            "[S3](../s3.md), tests (`sim` in the source) and `os`\n"
-        );
-    }
-
-    #[test]
-    fn links_to_the_changelog_stay_in_the_manual() {
-        let page = "[new](../../CHANGELOG.md#added), [rules](../../CONTRIBUTING.md)";
-        assert_eq!(
-            super::with_top_pages_in_manual(page, "../../"),
-            "[new](../CHANGELOG.md#added), [rules](../../CONTRIBUTING.md)"
-        );
     }
 }

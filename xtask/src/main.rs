@@ -1,4 +1,4 @@
-//! Developer commands: `cargo xtask demo`, `dev`, `build`, `deb`, `release`, `check`, `test`, `nightly`, `sim`, `chaos`, `bench`.
+//! Developer commands: `cargo xtask demo`, `dev`, `build`, `deb`, `manual`, `release`, `check`, `test`, `nightly`, `sim`, `chaos`, `bench`.
 
 // A command-line tool: it runs processes and reads files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -7,6 +7,7 @@ mod chaos;
 mod deb;
 mod demo;
 mod machines;
+mod manual;
 mod mutants;
 mod nightly;
 mod release;
@@ -48,6 +49,8 @@ enum Command {
         #[arg(long)]
         quick: bool,
     },
+    /// Render the manual as a site with search, check its links, and print the address of its first page.
+    Manual,
     /// Make the files of a release: packages, archive, bill of materials, checksums, and the folder for later tests.
     Release(release::Arguments),
     /// Build the programs and the stored data of released versions from their commits, for the tests that need them.
@@ -56,7 +59,7 @@ enum Command {
     Api(test::api::Arguments),
     /// Check a change in minutes: format, clippy, and the quick tests of the changed crates and their dependents.
     Check(test::check::Arguments),
-    /// Run some tests, or without a filter all checks: format, Python, dependencies, clippy, API, tests, simulator, chaos, machines.
+    /// Run some tests, or without a filter all checks: format, Python, manual, dependencies, clippy, API, tests, simulator, chaos, machines.
     Test(test::Arguments),
     /// Run the slow tests as jobs of under ten minutes, beginning with those whose last pass is the oldest.
     Nightly(nightly::Arguments),
@@ -102,6 +105,7 @@ fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Deb { quick } => {
             deb::build(if quick { run::Profile::Packaged } else { run::Profile::Release })?;
         }
+        Command::Manual => in_workspace(|_| manual::run())?,
         Command::Release(arguments) => in_workspace(|_| release::run(&arguments))?,
         Command::RebuildRelease(arguments) => in_workspace(|_| release::rebuild::run(&arguments))?,
         Command::Api(arguments) => in_workspace(|_| test::api::run(&arguments))?,

@@ -1,4 +1,4 @@
-//! `cargo xtask check`: the format, the Python files, clippy, and the quick tests of the changed crates and their dependents.
+//! `cargo xtask check`: the format, the Python files, the manual's links, clippy, and the quick tests of the changed crates and their dependents.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -36,6 +36,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let mut times = Times::default();
     times.step("format", super::format)?;
     times.step("Python", super::python_lint::check)?;
+    times.step("manual", crate::manual::run)?;
     times.step("clippy", super::clippy)?;
     let mut skipped = Vec::new();
     if !quick.is_empty() {

@@ -68,6 +68,7 @@ fn everything(times: &mut Times, skipped: &mut Vec<String>) -> anyhow::Result<()
     packages::ensure()?;
     times.step("format", format)?;
     times.step("Python", python_lint::check)?;
+    times.step("manual", crate::manual::run)?;
     skipped.extend(times.step("dependencies", dependencies::check)?);
     times.step("clippy", clippy)?;
     skipped.extend(times.step("public API", api::check)?);
