@@ -65,7 +65,7 @@ enum Command {
         #[arg(long)]
         breakdown: bool,
     },
-    /// Measures a failure, or a new node, in the reference cluster of 290 disks on a busy evening.
+    /// Measures a failure, or a new node, in a cluster of 290 disks on a busy evening.
     Rehearse {
         /// What happens.
         event: Event,
@@ -215,7 +215,7 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Command::Rehearse { event, objects, k, m, nodes, seed, trace } => {
-            let mut rehearsal = Rehearsal::reference(event, objects, seed);
+            let mut rehearsal = Rehearsal::of_290_disks(event, objects, seed);
             rehearsal.plan.profile.k = k;
             rehearsal.plan.profile.m = m;
             rehearsal.plan.racks.iter_mut().for_each(|rack| rack.truncate(nodes.into()));

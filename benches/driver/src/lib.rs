@@ -120,7 +120,7 @@ enum Command {
     ///
     /// Goal: no operation of either tenant fails, and the p99 of the modest one is at most twice its p99 alone.
     Neighbours(neighbours::Arguments),
-    /// Simulate the reference cluster of 290 disks on a busy evening: a disk, a node and a rack die, and a node is added.
+    /// Simulate a cluster of 290 disks on a busy evening: a disk, a node and a rack die, and a node is added.
     ///
     /// Then simulate one node of 60 disks under full load. Goal: it writes and reads 5 GB/s.
     Rehearsal,

@@ -56,7 +56,7 @@ fn the_planned_space_is_that_of_a_filled_cluster() {
 
 #[test]
 fn the_planned_repair_rate_is_that_of_a_rehearsal() {
-    let mut rehearsal = Rehearsal { puts_per_s: 1, ..Rehearsal::reference(Event::Disk, 600, 1) };
+    let mut rehearsal = Rehearsal { puts_per_s: 1, ..Rehearsal::of_290_disks(Event::Disk, 600, 1) };
     rehearsal.plan.racks = vec![vec![NodePlan { disks: vec![1 << 30; 4] }]; 6];
     let findings = rehearse(&rehearsal, simhost::TraceOutput::Off).unwrap();
     let wish = Wish::new(144_000_000_000_000, 8_000_000, 6, 16_000_000_000_000);

@@ -154,7 +154,7 @@ fn a_small_rehearsal() {
     for (event, bytes_per_s) in
         [(Event::Node, 50_000_000..400_000_000), (Event::Growth, 70_000_000..200_000_000)]
     {
-        let mut rehearsal = Rehearsal { puts_per_s: 1, ..Rehearsal::reference(event, 300, 1) };
+        let mut rehearsal = Rehearsal { puts_per_s: 1, ..Rehearsal::of_290_disks(event, 300, 1) };
         let Plan { racks, profile, .. } = &mut rehearsal.plan;
         (*racks, profile.slots_per_disk) = (vec![vec![NodePlan { disks: vec![128 << 20; 2] }]; 7], 6);
         let findings = rehearse(&rehearsal, simhost::TraceOutput::Off).unwrap();

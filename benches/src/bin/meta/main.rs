@@ -1,4 +1,4 @@
-//! Measures the metadata service at the size of the reference cluster: `cargo xtask bench meta`.
+//! Measures the metadata service with the map of the rehearsed cluster: `cargo xtask bench meta`.
 //!
 //! [`fill`] writes the data directory of a server. [`server`] runs `cadoled` on a copy of it, with little memory. [`peers`] are the
 //! clients and nodes, [`load`] their requests, and [`parts`] the measurements. [`replies`], [`versions`] and [`volume`] need no

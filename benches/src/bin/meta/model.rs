@@ -1,4 +1,4 @@
-//! The reference cluster: its map and tenants as commands make them, and its objects as functions of their numbers.
+//! The rehearsed cluster: its map and tenants as commands make them, and its objects as functions of their numbers.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! The rehearsal: the reference cluster loses a disk, a node or a rack on a busy evening, gets a new node, or is recoded.
+//! The rehearsal: a cluster of 290 disks loses a disk, a node or a rack on a busy evening, gets a new node, or is recoded.
 //!
 //! The daemons are the production code with its default settings, on disks and ports of limited speed. No simulator can move
 //! 9 TB, so the model differs from the cluster in three ways:
@@ -30,11 +30,11 @@ use steady_load::SteadyLoad;
 
 /// The bytes for which one simulated byte stands: shards of 64 KiB stand for those of 1 MiB.
 pub const SCALE: u64 = 16;
-/// The mean object of the reference cluster has 18 MB.
+/// The mean object of the rehearsed cluster has 18 MB.
 const OBJECT_BYTES: u64 = 18_000_000 / SCALE;
-/// The objects of the reference cluster.
+/// The objects of the rehearsed cluster.
 const DATA_BYTES: u64 = 1_800_000_000_000_000;
-/// The shards on each disk of the reference cluster: 1.8 PB in `rs-4-2` on 290 disks.
+/// The shards on each disk of the rehearsed cluster: 1.8 PB in `rs-4-2` on 290 disks.
 const STORED_BYTES_OF_DISK: u64 = 9_300_000_000_000;
 /// A port of 10 Gbit/s.
 const PORT_BYTES_PER_S: u64 = 1_250_000_000 / SCALE;
@@ -87,8 +87,8 @@ pub struct Rehearsal {
 }
 
 impl Rehearsal {
-    /// The reference cluster: 6 racks of 4 nodes, with 290 disks in all.
-    pub fn reference(event: Event, objects: u64, seed: u64) -> Self {
+    /// The rehearsed cluster: 6 racks of 4 nodes, with 290 disks in all.
+    pub fn of_290_disks(event: Event, objects: u64, seed: u64) -> Self {
         let mut plan = Plan::bench(seed);
         let node = |disks| NodePlan { disks: vec![DISK_BYTES; disks] };
         plan.racks = (0..6)

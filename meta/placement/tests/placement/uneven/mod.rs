@@ -156,7 +156,7 @@ fn new_groups_are_well_spread() {
     );
 }
 
-/// The reference cluster has 290 disks in six racks. New groups, and old ones after a rebalance, tolerate a rack and a disk.
+/// The rehearsed cluster has 290 disks in six racks. New groups, and old ones after a rebalance, tolerate a rack and a disk.
 #[test]
 fn six_racks_tolerate_a_rack_and_a_disk() {
     let mut plan = even(6, 4, 12);
