@@ -13,15 +13,15 @@ use object_store::{GetOptions, ObjectStore, ObjectStoreExt, integration as suite
 use proto::wire::{self, change_request::Change};
 use tests::{Content, TIMEOUT, TestCluster, key, peer, program, shape};
 
-/// Every example works when compiled from the packages, as services do. The first example is the one in the README.
+/// Every example works when compiled from the packages, as services do. The first example is the one in the manual.
 #[tokio::test(flavor = "multi_thread")]
 async fn examples_work() {
     let root = tests::directory().parent().expect("a workspace");
     let read = |path: &str| std::fs::read_to_string(root.join(path)).expect(path);
     let start = read("client/cadole/examples/start.rs");
     assert!(
-        read("README.md").contains(&start),
-        "the README has another example than client/cadole/examples/start.rs"
+        read("docs/users/rust-client.md").contains(&start),
+        "the manual has another example than client/cadole/examples/start.rs"
     );
 
     let cluster = TestCluster::start(shape()).await;
