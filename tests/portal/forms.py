@@ -4,6 +4,7 @@ import concurrent.futures
 import csv
 import io
 import json
+import re
 import signal
 import unittest
 
@@ -94,6 +95,21 @@ class Forms(unittest.TestCase):
             self.assertRaisesRegex(ClientError, "AccessDenied", reader.list_objects_v2, Bucket="other")
         self.person.post("keys/remove", id=old["key-id"]).expect(303)
         self.person.get("").expect(text="No alarm")
+
+    def test_a_key_opens_all_buckets_only_if_that_is_chosen(self):
+        def chosen(page):
+            """The value that a browser would send for the list."""
+            options = re.findall(r'<option(?: value="(.*?)")?( selected)?>(.*?)<', page.body.replace('value=""', 'value="all"'))
+            value, _, text = next((option for option in options if option[1]), options[0])
+            return value or text
+
+        form = self.person.get("keys/new")
+        fields = {**form.fields, "description": "backup"}
+        self.person.post("keys/new", **fields, bucket=chosen(form)).expect(400, "Choose the bucket")
+        self.assertEqual(self.operator("s3", "key", "ls"), [])
+        for bucket, expected in [("files", "files"), ("", "all")]:
+            self.assertEqual(chosen(self.person.post("keys/new", **{**fields, "days": 0}, bucket=bucket).expect(400)), expected)
+        self.person.post("keys/new", **fields, bucket="").expect(text="All buckets")
 
     def test_quotas_and_locks_are_shown(self):
         self.operator("tenant", "quota", self.tenant, "--bytes", "1000")

@@ -13,6 +13,7 @@ use crate::failure::Failure;
 use crate::gateways::unexpected;
 use crate::language::Language;
 use crate::view::elements::{Tone, action, badge, copyable, facts, name, notice, table};
+use crate::view::form::NOT_CHOSEN;
 use crate::view::typed;
 use crate::web::response::Outcome;
 
@@ -49,11 +50,7 @@ pub(super) async fn creation_form(page: &Page<'_>) -> Outcome {
         "For example: backup of the town hall’s server.",
         "Par exemple : sauvegarde du serveur de la mairie.",
     );
-    let advice = l.pick(
-        "A key for one bucket does less harm if it is stolen.",
-        "Une clé limitée à un compartiment fait moins de dégâts en cas de vol.",
-    );
-    let bucket = buckets::choice(page, advice).await?;
+    let bucket = bucket_field(page).await?;
     let mut accesses = Vec::from(l.pick(
         [
             ("write", "Read, write and delete", "For restic, rclone, Nextcloud, PeerTube and Mastodon."),
@@ -96,6 +93,13 @@ pub(super) async fn create(page: &Page<'_>) -> Outcome {
             "description",
             "Describe the purpose in one line of at most 255 characters. Accented letters count twice.",
             "Décrivez l’usage en une ligne de 255 caractères au plus. Les lettres accentuées comptent double.",
+        ));
+    }
+    if page.entry("bucket") == NOT_CHOSEN {
+        return Err(page.mistake(
+            "bucket",
+            "Choose the bucket that this key opens.",
+            "Choisissez le compartiment que cette clé ouvrira.",
         ));
     }
     let access = match page.entry("access") {
@@ -207,6 +211,26 @@ fn replacement_advice(l: Language) -> Markup {
         "The old key works until it ends. Enter the new key in your program, check that it works, and then remove the old one.",
         "L’ancienne clé fonctionne jusqu’à son expiration. Saisissez la nouvelle dans votre logiciel, vérifiez qu’elle fonctionne, puis supprimez l’ancienne.",
     )) } }
+}
+
+/// The field has no default, so that nobody makes a key for all buckets by accident.
+async fn bucket_field(page: &Page<'_>) -> Result<Markup, Failure> {
+    let l = page.language;
+    let names = Vec::from_iter(buckets::all(page).await?.into_iter().map(|bucket| bucket.name));
+    let hint = if names.is_empty() {
+        l.pick(
+            "There is no bucket yet. Create one first: a key for one bucket does less harm if it is stolen.",
+            "Il n’y a pas encore de compartiment. Créez-en un d’abord : une clé limitée à un compartiment fait moins de dégâts en cas de vol.",
+        )
+    } else {
+        l.pick(
+            "A key for one bucket does less harm if it is stolen.",
+            "Une clé limitée à un compartiment fait moins de dégâts en cas de vol.",
+        )
+    };
+    let field = page.field("bucket", l.pick("Bucket (required)", "Compartiment (obligatoire)")).hint(hint);
+    let prompt = l.pick("Choose a bucket", "Choisissez un compartiment");
+    Ok(field.select_explicitly(prompt, &names, buckets::one_or_all(l, "")))
 }
 
 fn days_field(page: &Page<'_>) -> Markup {

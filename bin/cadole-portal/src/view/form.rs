@@ -8,6 +8,9 @@ use crate::failure::Failure;
 use crate::identity::Session;
 use crate::web::fields::Fields;
 
+/// The value of a list in which nothing is chosen yet. It is no valid name, and the empty value stands for all names.
+pub(crate) const NOT_CHOSEN: &str = "?";
+
 /// A form with the session's token, and with a number that prevents a second submission.
 pub(crate) fn post(session: &Session, action: &str, content: &Markup) -> Markup {
     html! {
@@ -93,6 +96,18 @@ impl<'a> Field<'a> {
             select id=(self.name) name=(self.name) aria-describedby=(self.help_id()) aria-invalid=[self.mistake.map(|_| "true")] {
                 option value="" { (all) }
                 @for name in names { option selected[name == self.entries.get(self.name)] { (name) } }
+            }
+        })
+    }
+
+    /// The same without a default: the list begins with `prompt`, which sends [`NOT_CHOSEN`], and ends with `all`.
+    pub(crate) fn select_explicitly(&self, prompt: &str, names: &[String], all: &str) -> Markup {
+        let entry = self.entries.get_or(self.name, NOT_CHOSEN);
+        self.labelled(&html! {
+            select id=(self.name) name=(self.name) aria-describedby=(self.help_id()) aria-invalid=[self.mistake.map(|_| "true")] {
+                option value=(NOT_CHOSEN) { (prompt) }
+                @for name in names { option selected[name == entry] { (name) } }
+                option value="" selected[entry.is_empty()] { (all) }
             }
         })
     }
