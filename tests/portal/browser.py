@@ -85,8 +85,10 @@ class Journey:
         self.go("Start the restore", "Lancer la restauration")
         eventually("the restore ends", lambda: self.say("Finished", "Terminée") in self.browser.text() or self.go("Refresh", "Actualiser"))
         self.browser.audit("undone")
+        self.assert_warned_of_synchronisation()
         self.go("Check that the files are back", "Vérifier que les fichiers sont rétablis", audit="check")
         self.assert_shown("The files are back", "Les fichiers sont rétablis")
+        self.assert_warned_of_synchronisation()
 
     def declare_a_routine(self):
         self.go("Buckets", "Compartiments")
@@ -111,6 +113,7 @@ class Journey:
         self.go("Search", "Rechercher", audit="found")
         self.go("Restore the file", "Restaurer le fichier", audit="file-history")
         self.go("Restore as a copy", "Restaurer une copie", audit="copy")
+        self.assert_warned_of_synchronisation()
 
     def go(self, english, french, audit=None):
         self.browser.follow(self.say(english, french))
@@ -119,6 +122,9 @@ class Journey:
 
     def assert_shown(self, english, french):
         self.assertIn(self.say(english, french), self.browser.text())
+
+    def assert_warned_of_synchronisation(self):
+        self.assert_shown("A synchronisation can undo the restore", "Une synchronisation peut annuler la restauration")
 
     def sign_in(self):
         browser = self.browser
@@ -144,6 +150,8 @@ class Journey:
         self.go("Access keys", "Clés d’accès")
         self.go("Create a key", "Créer une clé", audit="key-form")
         self.browser.fill("description", "Serveur de la mairie")
+        self.go("Create the key", "Créer la clé", audit="key-mistake")
+        self.assert_shown("Choose the bucket that this key opens", "Choisissez le compartiment que cette clé ouvrira")
         self.browser.fill("bucket", Keys.DOWN)
         self.go("Create the key", "Créer la clé")
         for program in ["restic", "rclone", "Veeam", "Nextcloud"]:
@@ -175,12 +183,14 @@ class Journey:
         self.go("Restore the file", "Restaurer le fichier", audit="versions")
         self.go("Restore", "Restaurer")
         self.assert_shown("The file is restored", "Le fichier est restauré")
+        self.assert_warned_of_synchronisation()
         self.assertEqual(program.get_object(Bucket=BUCKET, Key=name)["Body"].read(), FILES[name])
 
         program.delete_object(Bucket=BUCKET, Key=name)
         self.go("Lost files", "Fichiers perdus")
         self.go("Restore the folder", "Restaurer le dossier", audit="folder")
         self.go("Restore these files", "Restaurer ces fichiers")
+        self.assert_warned_of_synchronisation()
         self.go("Buckets", "Compartiments")
         self.go("Settings", "Réglages")
         self.browser.fill("public-nobody", Keys.UP)
@@ -199,6 +209,7 @@ class Journey:
         self.go("Start the restore", "Lancer la restauration")
         eventually("the restore ends", lambda: self.say("Finished", "Terminée") in self.browser.text() or self.go("Refresh", "Actualiser"))
         self.browser.audit("restored")
+        self.assert_warned_of_synchronisation()
 
     def clean_up_and_sign_out(self):
         self.go("Access keys", "Clés d’accès")

@@ -86,8 +86,10 @@ class Keyboard:
         self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", dict(width=width, height=800, deviceScaleFactor=1, mobile=False))
 
     def audit(self, name):
-        """Runs axe-core at both widths. With CADOLE_SCREENSHOTS, it also saves pictures in that directory."""
+        """Looks for the link to the guide, and runs axe-core at both widths. With CADOLE_SCREENSHOTS, it also saves pictures in that directory."""
         self.look(self.axe)
+        if not self.look("""return document.querySelector('header a[href="/guide/"]') !== null"""):
+            self.violations.append(f"{name}: it has no link to the guide")
         for device, width in WIDTHS.items():
             self.resize(width)
             view = f"{name}-{self.look('return document.documentElement.lang')}-{device}"

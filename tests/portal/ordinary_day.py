@@ -45,6 +45,7 @@ class OrdinaryDay(unittest.TestCase):
             self.assertNotIn("Replaces", folder.text)
             self.person.post("files/folder", **folder.fields).expect(303)
             self.assertEqual(self.contents(program, bucket), expected)
+            self.person.get("files").expect(text="A synchronisation can undo the restore")
             folder = self.person.get(f"{found.link('files/folder')}&date={intact['date']}&time={intact['time']}").expect(text="Replaces the present file")
             self.person.post("files/folder", **folder.fields).expect(303)
             self.assertEqual(self.contents(program, bucket), {**files, "other": "later"})

@@ -2,7 +2,8 @@
 //!
 //! The portal has no certificate of the cluster and no sealing key, and grants no rights. [`sign_in`] gets an ID token from the
 //! identity provider, and exchanges it for a ticket at one of the [`gateways`]. The [`pages`] send that ticket with each call, and
-//! the gateway decides. [`web`] has the rules for requests, and [`view`] the elements of the pages.
+//! the gateway decides. [`web`] has the rules for requests, and [`view`] the elements of the pages. The [`guide`]
+//! needs no sign-in.
 
 // The binaries access the machine directly.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -10,6 +11,7 @@
 mod config;
 mod failure;
 mod gateways;
+mod guide;
 mod identity;
 mod language;
 mod outbound;

@@ -8,6 +8,7 @@ use jiff::tz::TimeZone;
 
 use crate::config::Config;
 use crate::gateways::Gateways;
+use crate::guide::Guide;
 use crate::identity::{Provider, Sessions};
 use crate::web::limiter::Limiter;
 
@@ -17,6 +18,7 @@ pub(crate) struct Portal {
     pub(crate) zone: TimeZone,
     pub(crate) proxies: Proxies,
     pub(crate) gateways: Arc<Gateways>,
+    pub(crate) guide: Guide,
     pub(crate) provider: Option<Provider>,
     pub(crate) sessions: Sessions,
     pub(crate) sign_ins: Limiter,
@@ -32,6 +34,7 @@ impl Portal {
             zone: zone.or_else(|| TimeZone::try_system().ok()).unwrap_or(TimeZone::UTC),
             proxies: Proxies { networks: config.trusted_proxies.clone(), header: config.proxy_header },
             gateways: Arc::new(Gateways::new(&config)?),
+            guide: Guide::new(&config),
             provider: config
                 .provider
                 .clone()

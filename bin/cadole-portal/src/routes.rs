@@ -6,6 +6,7 @@ use tracing::debug;
 
 use crate::failure::Failure;
 use crate::portal::Portal;
+use crate::view::layout::GUIDE_URL;
 use crate::visit::{Verb, Visit};
 use crate::web::cookie::Cookie;
 use crate::web::response::{self, Outcome, Response};
@@ -38,6 +39,8 @@ async fn route(visit: &Visit<'_>, verb: Verb) -> Outcome {
         (Verb::Get, "/icon.svg") => Ok(response::asset("image/svg+xml", include_str!("view/icon.svg"))),
         (Verb::Get, "/-/health") => Ok(response::text("text/plain", "ok\n".to_owned())),
         (Verb::Get, "/") => Ok(sign_in::entrance::home(visit)),
+        (Verb::Get, "/guide") => Ok(response::redirect(GUIDE_URL)),
+        (Verb::Get, path) if path.starts_with(GUIDE_URL) => visit.portal.guide.show(visit),
         (Verb::Get, "/invitation") => sign_in::invitation(visit),
         (Verb::Get, "/sign-in") => sign_in::begin(visit).await,
         (Verb::Get, "/callback") => sign_in::finish(visit).await,

@@ -25,6 +25,12 @@ fn a_tenant_helps_itself_in_english() {
     run(&["browser.English"]);
 }
 
+/// Each page links to the guide, which needs no sign-in and no cluster, passes `axe-core`, and prints its attack sheet on one page.
+#[test]
+fn the_towns_have_a_guide() {
+    run(&["guide"]);
+}
+
 /// Each page and form is tried with each role, with another tenant's identity, and with bad sessions and tokens.
 #[test]
 fn pages_admit_only_the_right_people() {

@@ -5,4 +5,4 @@ pub(crate) mod provider;
 mod sessions;
 
 pub(crate) use provider::{Account, Provider};
-pub(crate) use sessions::{Session, Sessions};
+pub(crate) use sessions::{Confirmation, Session, Sessions};

@@ -17,6 +17,14 @@ const REMEMBERED: Duration = Duration::from_secs(12 * 3_600);
 const SESSIONS_MAX: usize = 20_000;
 const SESSIONS_OF_ACCOUNT_MAX: usize = 10;
 
+/// The message that the page after a form shows.
+#[derive(Clone, Copy)]
+pub(crate) enum Confirmation {
+    Changed(&'static str),
+    /// Files are back, which needs a warning of programs that synchronise.
+    Restored(&'static str),
+}
+
 /// A person who has signed in.
 pub(crate) struct Session {
     pub(crate) account: Account,
@@ -26,7 +34,7 @@ pub(crate) struct Session {
     pub(crate) answers: Answers,
     /// The address of the form of a restore, with the entries of its last preview.
     draft: Mutex<Option<String>>,
-    confirmation: Mutex<Option<&'static str>>,
+    confirmation: Mutex<Option<Confirmation>>,
     ends: Mutex<Instant>,
 }
 
@@ -59,11 +67,11 @@ impl Session {
     }
 
     /// Keeps the confirmation of a change for the next page. In a query, a link could fake it.
-    pub(crate) fn confirm(&self, message: &'static str) {
-        *locked(&self.confirmation) = Some(message);
+    pub(crate) fn confirm(&self, confirmation: Confirmation) {
+        *locked(&self.confirmation) = Some(confirmation);
     }
 
-    pub(crate) fn take_confirmation(&self) -> Option<&'static str> {
+    pub(crate) fn take_confirmation(&self) -> Option<Confirmation> {
         locked(&self.confirmation).take()
     }
 }

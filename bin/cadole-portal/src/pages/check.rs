@@ -8,7 +8,7 @@ use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
 use proto::wire::{PortalCheck, PortalChecked, PortalPlace, Restore};
 
-use super::{Page, buckets, files};
+use super::{Page, buckets, files, synchronising};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
 use crate::language::tr;
@@ -103,6 +103,7 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     let next = found.next.is_some().then(|| url(page, &check, &found));
     let content = html! {
         (result(page, &found))
+        @if found.versions > 0 { (synchronising::warning(l)) }
         div.card {
             (facts([
                 (l.pick("Bucket", "Compartiment"), scope),

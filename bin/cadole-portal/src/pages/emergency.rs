@@ -80,7 +80,7 @@ fn steps(page: &Page<'_>) -> Markup {
                     a href=(page.url("keys")) { (l.pick("remove the keys of affected computers", "supprimer les clés des ordinateurs touchés")) } ". "
                     (l.pick("New keys can be created only after the freeze.", "De nouvelles clés ne pourront être créées qu’après la levée du gel."))
                 }
-                (support(page.visit))
+                (support(page.visit, l))
             }
             li.card {
                 h2 { (l.pick("Restore the files", "Restaurer les fichiers")) }

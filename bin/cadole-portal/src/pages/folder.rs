@@ -131,7 +131,7 @@ pub(super) async fn restore(page: &Page<'_>) -> Outcome {
     if !done.next_key.is_empty() {
         let after = hex(&done.next_key);
         let fields = FIELDS.map(|field| (field, if field == "after" { &after } else { page.entry(field) }));
-        return Ok(page.done_at(
+        return Ok(page.restored_at(
             &link(&page.url("files/folder"), fields),
             "A part of the folder is done. Go on with the next one.",
             "Une partie du dossier est traitée. Poursuivez avec la suivante.",
@@ -141,7 +141,11 @@ pub(super) async fn restore(page: &Page<'_>) -> Outcome {
         if done.versions.is_empty() {
             page.done("No file was left to restore.", "Il ne restait aucun fichier à restaurer.")
         } else {
-            page.done("The files of the folder are restored.", "Les fichiers du dossier sont restaurés.")
+            page.restored_at(
+                &page.url("files"),
+                "The files of the folder are restored.",
+                "Les fichiers du dossier sont restaurés.",
+            )
         }
     };
     let check = check::of_folder(page.entry("bucket"), &files::key(page, "key")?, moment(page)?);

@@ -26,6 +26,7 @@ mod publishing;
 mod restore;
 mod routine;
 mod settings;
+mod synchronising;
 mod undo;
 mod versions;
 

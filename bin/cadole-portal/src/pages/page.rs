@@ -14,15 +14,16 @@ use proto::wire::{
 };
 use proto::{Level, TenantName};
 
-use super::{alarms, people};
+use super::{alarms, people, synchronising};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
-use crate::identity::Session;
+use crate::guide::{self, Chapter};
+use crate::identity::{Confirmation, Session};
 use crate::language::{Language, zoned};
 use crate::sign_in::entrance;
 use crate::view::elements::{Tone, detail, name, notice};
 use crate::view::form::{self, Field};
-use crate::view::layout::Layout;
+use crate::view::layout::{Languages, Layout};
 use crate::view::typed;
 use crate::visit::Visit;
 use crate::web::fields::link;
@@ -56,6 +57,16 @@ impl Section {
 
     fn title(self, l: Language) -> &'static str {
         l.pick(self.english, self.french)
+    }
+
+    /// The chapter of the guide that explains the pages of this section.
+    fn chapter(self) -> Option<Chapter> {
+        match self.path {
+            "files" => Some(guide::LOST_FILE),
+            "buckets" | "keys" => Some(guide::FIRST_KEY),
+            "emergency" => Some(guide::ATTACK),
+            _ => None,
+        }
     }
 }
 
@@ -236,7 +247,13 @@ impl<'a> Page<'a> {
     }
 
     pub(super) fn done_at(&self, url: &str, english: &'static str, french: &'static str) -> Response {
-        self.session.confirm(self.language.pick(english, french));
+        self.session.confirm(Confirmation::Changed(self.language.pick(english, french)));
+        redirect(url)
+    }
+
+    /// The same for files that are back.
+    pub(super) fn restored_at(&self, url: &str, english: &'static str, french: &'static str) -> Response {
+        self.session.confirm(Confirmation::Restored(self.language.pick(english, french)));
         redirect(url)
     }
 
@@ -258,10 +275,19 @@ impl<'a> Page<'a> {
         let error = self.failure.as_ref().map_or("", |_| l.pick("Error: ", "Erreur : "));
         let layout = Layout {
             title: &format!("{error}{title} – {}", self.tenant.name),
+            languages: Languages::Both,
             session: Some(self.session),
             person: html! { p.person { (name(&self.member.name)) small { (people::role(l, self.member.role())) } } },
             navigation: self.navigation(),
-            content: html! { h1 { (title) } (self.result()) (alarms::on_each_page(self)) (content) },
+            content: html! {
+                div.heading {
+                    h1 { (title) }
+                    @if let Some(chapter) = self.section.chapter() { (chapter.link(self.visit)) }
+                }
+                (self.result())
+                (alarms::on_each_page(self))
+                (content)
+            },
         };
         let mut response = layout.respond(self.visit);
         *response.status_mut() = self.failure.as_ref().map(Failure::status).unwrap_or_default();
@@ -280,7 +306,9 @@ impl<'a> Page<'a> {
                     }))
                 }
             } @else if let Some(confirmation) = self.session.take_confirmation() {
-                p.notice.good role="status" { strong { (confirmation) } }
+                @let (Confirmation::Changed(message) | Confirmation::Restored(message)) = confirmation;
+                p.notice.good role="status" { strong { (message) } }
+                @if let Confirmation::Restored(_) = confirmation { (synchronising::warning(self.language)) }
             }
         }
     }

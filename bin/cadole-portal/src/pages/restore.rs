@@ -8,16 +8,18 @@ use proto::wire::portal_request::Call;
 use proto::wire::{Actor, PortalEmpty, PortalRestore, Restore, Task, TaskState};
 
 use super::authors::Authors;
-use super::{Page, buckets, check};
+use super::{Page, buckets, check, synchronising};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
-use crate::language::{Language, tr, zoned};
+use crate::language::{DAY_MS, Language, tr, zoned};
 use crate::view::elements::{Tone, action, badge, name, table};
 use crate::view::typed;
 use crate::web::response::{Outcome, redirect};
 
 /// The fields of the form.
 pub(super) const FIELDS: [&str; 6] = ["date", "time", "bucket", "path", "mode", "into"];
+/// The list of restores warns of programs that synchronise for this long after a restore, and during a freeze.
+const WARNING_MS: u64 = 7 * DAY_MS;
 
 pub(super) async fn form(page: &Page<'_>) -> Outcome {
     page.require_administrator()?;
@@ -162,9 +164,20 @@ pub(super) async fn latest(page: &Page<'_>) -> Result<Markup, Failure> {
     Ok(html! {
         @if !restores.tasks.is_empty() {
             div.row { h2 { (title) } a href=(page.url("emergency")) { (l.pick("Refresh", "Actualiser")) } }
+            @if restores.tasks.iter().any(|task| is_at_risk(task, page.is_frozen(), page.overview.now_ms)) {
+                (synchronising::warning(l))
+            }
             (table(title, columns, rows))
         }
     })
+}
+
+/// Whether a program that synchronises may still undo this restore.
+fn is_at_risk(task: &Task, is_frozen: bool, now_ms: u64) -> bool {
+    // No program writes to a new bucket yet.
+    let is_in_place = task.restore.as_ref().is_some_and(|restore| restore.into.is_empty());
+    let is_recent = task.ended_ms == 0 || now_ms.saturating_sub(task.ended_ms) < WARNING_MS;
+    is_in_place && (is_recent || is_frozen)
 }
 
 pub(super) fn scope(l: Language, Restore { bucket, prefix, into, .. }: &Restore) -> Markup {
@@ -245,6 +258,26 @@ fn state(l: Language, task: &Task) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A restore in place has its warning while it runs, for a week after it, and as long as a freeze holds the programs back.
+    #[test]
+    fn only_recent_restores_in_place_are_at_risk() {
+        for (into, ended_day, is_frozen, expected) in [
+            ("", 0, false, true),
+            ("", 94, false, true),
+            ("", 93, false, false),
+            ("", 93, true, true),
+            ("copy", 99, true, false),
+        ] {
+            let restore = Restore { into: into.to_owned(), ..Default::default() };
+            let task = Task { restore: Some(restore), ended_ms: ended_day * DAY_MS, ..Default::default() };
+            assert_eq!(
+                is_at_risk(&task, is_frozen, 100 * DAY_MS),
+                expected,
+                "{into:?} {ended_day} {is_frozen}"
+            );
+        }
+    }
 
     /// Summer time counts, and an hour that is repeated or skipped never gives a later moment than the user may mean.
     #[test]

@@ -119,7 +119,7 @@ pub(super) async fn restore(page: &Page<'_>) -> Outcome {
     };
     page.change(Call::Undelete(undelete)).await?;
     let history = url(page, "files/versions", bucket, &key);
-    let success = || page.done_at(&history, "The file is restored.", "Le fichier est restauré.");
+    let success = || page.restored_at(&history, "The file is restored.", "Le fichier est restauré.");
     Ok(check::end(page, check::of_file(bucket, &key), success).await)
 }
 
@@ -139,7 +139,7 @@ pub(super) async fn copy(page: &Page<'_>) -> Outcome {
     };
     let made = made.versions.first().ok_or_else(unexpected)?;
     let success = || {
-        page.done_at(
+        page.restored_at(
         &url(page, "files/versions", page.entry("bucket"), &made.key),
         "The copy has the name below. Open it with your usual program, and delete it there when you no longer need it.",
         "La copie porte le nom ci-dessous. Ouvrez-la avec votre logiciel habituel, et supprimez-la quand elle ne vous sert plus.",

@@ -6,7 +6,7 @@ use proto::wire::PortalProblem;
 use crate::failure::Failure;
 use crate::identity::Session;
 use crate::view::elements::{detail, name};
-use crate::view::layout::{Layout, sign_in_link};
+use crate::view::layout::{Languages, Layout, sign_in_link};
 use crate::visit::Visit;
 use crate::web::fields::link;
 use crate::web::response::{Response, redirect};
@@ -139,5 +139,6 @@ fn sign_in(visit: &Visit<'_>) -> Markup {
 
 fn respond(visit: &Visit<'_>, session: Option<&Session>, title: &str, content: &Markup) -> Response {
     let content = html! { div.card.entrance { h1 { (title) } (content) } };
-    Layout { title, session, person: html! {}, navigation: html! {}, content }.respond(visit)
+    Layout { title, languages: Languages::Both, session, person: html! {}, navigation: html! {}, content }
+        .respond(visit)
 }

@@ -9,9 +9,21 @@ use crate::language::{Language, tr, zoned};
 use crate::visit::Visit;
 use crate::web::response::{self, Response};
 
+/// The first page of the guide. Its other pages lie below it.
+pub(crate) const GUIDE_URL: &str = "/guide/";
+
+/// The languages in which a page exists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Languages {
+    Both,
+    /// The frame has this language, too, whichever the user has chosen.
+    Only(Language),
+}
+
 /// The parts that differ between pages.
 pub(crate) struct Layout<'a> {
     pub(crate) title: &'a str,
+    pub(crate) languages: Languages,
     pub(crate) session: Option<&'a Session>,
     /// The name and the role of the person.
     pub(crate) person: Markup,
@@ -21,7 +33,7 @@ pub(crate) struct Layout<'a> {
 
 impl Layout<'_> {
     pub(crate) fn respond(&self, visit: &Visit<'_>) -> Response {
-        let l = visit.language;
+        let l = self.language(visit);
         let page = html! {
             (DOCTYPE)
             html lang=(l.code()) {
@@ -43,8 +55,15 @@ impl Layout<'_> {
         response::text("text/html", page.into_string())
     }
 
+    fn language(&self, visit: &Visit<'_>) -> Language {
+        match self.languages {
+            Languages::Both => visit.language,
+            Languages::Only(language) => language,
+        }
+    }
+
     fn header(&self, visit: &Visit<'_>) -> Markup {
-        let l = visit.language;
+        let l = self.language(visit);
         let other = l.pick(Language::French, Language::English);
         html! {
             header {
@@ -53,8 +72,9 @@ impl Layout<'_> {
                     img src="/icon.svg" alt="" width="40" height="40";
                     span { (visit.portal.config.name) " " small { (l.pick("Storage portal", "Portail de stockage")) } }
                 }
+                (guide_link(visit, GUIDE_URL, &html! { (l.pick("Guide (in French)", "Guide")) }))
                 // The answer to a form cannot be loaded again, and may have a secret that is shown only once.
-                @if !visit.is_form() {
+                @if !visit.is_form() && self.languages == Languages::Both {
                     a.language href=(visit.fields.link_with("lang", other.code())) lang=(other.code()) { (other.pick("English", "Français")) }
                 }
                 @if let Some(session) = self.session {
@@ -66,10 +86,11 @@ impl Layout<'_> {
     }
 
     fn footer(&self, visit: &Visit<'_>) -> Markup {
-        let (l, portal) = (visit.language, visit.portal);
+        let l = self.language(visit);
+        let portal = visit.portal;
         html! {
             footer {
-                (support(visit))
+                (support(visit, l))
                 @if let Some(session) = self.session {
                     @let end = zoned(session.grant.expires_ms, &portal.zone).strftime("%H:%M (%Q)").to_string();
                     @if let Some(email) = &session.account.email { p { (l.pick("Account: ", "Compte : ")) (name(email)) } }
@@ -89,11 +110,21 @@ impl Layout<'_> {
     }
 }
 
+/// A link into the guide. The answer to a form may have a secret that is shown only once, so there the link opens another tab.
+pub(crate) fn guide_link(visit: &Visit<'_>, url: &str, label: &Markup) -> Markup {
+    html! {
+        a href=(url) hreflang="fr" target=[visit.is_form().then_some("_blank")] {
+            (label)
+            @if visit.is_form() { span.spoken { (visit.language.pick(" (new tab)", " (nouvel onglet)")) } }
+        }
+    }
+}
+
 /// How to reach the operators, if they have configured that.
-pub(crate) fn support(visit: &Visit<'_>) -> Markup {
+pub(crate) fn support(visit: &Visit<'_>, l: Language) -> Markup {
     html! {
         @if let Some(support) = &visit.portal.config.support {
-            p { (visit.language.pick("Support: ", "Assistance : ")) strong { (support) } }
+            p { (l.pick("Support: ", "Assistance : ")) strong { (support) } }
         }
     }
 }

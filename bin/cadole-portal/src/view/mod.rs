@@ -1,4 +1,4 @@
-//! The elements of the pages. `maud` escapes each value, and no code of the portal bypasses that.
+//! The elements of the pages. `maud` escapes each value. Only the guide bypasses that, with HTML that its renderer has escaped.
 
 pub(crate) mod chart;
 pub(crate) mod csv;
