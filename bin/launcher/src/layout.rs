@@ -1,14 +1,15 @@
 //! The list of a cluster's daemons, and the creation of a cluster on loopback.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use daemon::config::{Log, parse};
+use daemon::config::{DEFAULT_LOG, Log, parse};
 use os::CredentialPaths;
 use proto::{Identity, Label, MetaId, NodeId};
 use serde::{Deserialize, Serialize};
-use toml::toml;
+use toml::{Value, toml};
 
 use crate::installer::credentials;
 use crate::{Daemon, Installer, PORTAL, PULLER, TENANT, ports, read_toml, write_toml};
@@ -26,7 +27,8 @@ pub struct Shape {
     pub nodes_per_rack: u32,
     /// Disks of each node.
     pub disks: u32,
-    /// The capacity of each disk. Without one, each disk has the size of the whole file system.
+    /// The capacity of each disk on the file system of the cluster's directory. Without one, each disk has the size of that whole
+    /// file system. A disk on another file system always has the size of its own.
     pub disk_bytes: Option<u64>,
     /// First port. 0 selects any free ports.
     pub base_port: u16,
@@ -193,7 +195,7 @@ impl Layout {
             let daemon = installer.node(node, shape.disks)?;
             daemon.set(&format!("{log}[node]\nsite = 'loopback'"))?;
             if let Some(bytes) = shape.disk_bytes {
-                daemon.set(&format!("node.disk.capacity = '{}MiB'", bytes >> 20))?;
+                limit_shared_disks(dir, &daemon, bytes)?;
             }
         }
         installer.client("clusterctl.toml", &operator(), TENANT)?;
@@ -208,6 +210,33 @@ impl Layout {
     /// When the authority cannot be opened.
     pub fn installer(&self, dir: &Path) -> anyhow::Result<Installer> {
         Installer::open(dir, self.meta_addresses())
+    }
+
+    /// Installs a storage node with the settings of node 1, on a free port of loopback. The caller saves the layout.
+    ///
+    /// # Errors
+    ///
+    /// When files cannot be read or written, or no port is free.
+    pub fn add_twin(&mut self, dir: &Path, id: NodeId, rack: Label) -> anyhow::Result<Daemon> {
+        let address = ports::free_address()?;
+        let daemon = self.installer(dir)?.twin(&Identity::Node(id), &address)?;
+        daemon.set(&format!("node.rack = '{rack}'"))?;
+        self.nodes.push(StorageNode { id, rack, address });
+        Ok(daemon)
+    }
+
+    /// Gives a daemon that is installed later the log filter of the first metadata server, unless that is the default.
+    ///
+    /// # Errors
+    ///
+    /// When a configuration cannot be read or changed.
+    pub fn pass_on_log_filter(&self, dir: &Path, daemon: &Daemon) -> anyhow::Result<()> {
+        let Some(first) = self.metas.first() else { return Ok(()) };
+        let config = read_toml(&Daemon::new(dir, &format!("meta-{}", first.id)).config())?;
+        match config.get("log").and_then(|log| log.get("level")?.as_str()) {
+            None | Some(DEFAULT_LOG) => Ok(()),
+            Some(level) => daemon.set(&toml! { log = { level = level } }.to_string()),
+        }
     }
 
     /// Stores the layout.
@@ -234,6 +263,25 @@ impl Layout {
     }
 }
 
+/// Sets the capacity of each disk of a node that shares the file system of `dir`. Users may have mounted other file systems for some
+/// disks before the first start, and these take no room from `dir`.
+fn limit_shared_disks(dir: &Path, node: &Daemon, capacity_bytes: u64) -> anyhow::Result<()> {
+    let mut config = read_toml(&node.config())?;
+    let disks = config.get_mut("node").and_then(|node| node.get_mut("disk")?.as_array_mut());
+    for disk in disks.into_iter().flatten().filter_map(Value::as_table_mut) {
+        let path = disk.get("path").and_then(Value::as_str).context("a disk has no path")?;
+        if device_of(&node.config().with_file_name(path))? == device_of(dir)? {
+            disk.insert("capacity".to_owned(), format!("{}MiB", capacity_bytes >> 20).into());
+        }
+    }
+    write_toml(&node.config(), &config)
+}
+
+/// The number that identifies the file system of a path.
+fn device_of(path: &Path) -> anyhow::Result<u64> {
+    Ok(fs::metadata(path).with_context(|| format!("cannot examine {}", path.display()))?.dev())
+}
+
 /// The daemons of the cluster in `dir` that these names select: those of [`Layout::select`], `portal` and `puller`.
 ///
 /// # Errors
@@ -258,4 +306,38 @@ pub fn select(dir: &Path, names: &[String]) -> anyhow::Result<Vec<Daemon>> {
 #[allow(clippy::expect_used, reason = "a constant that each test of a cluster parses")]
 fn operator() -> Identity {
     Identity::Operator("developer".parse().expect("a valid name"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each disk is judged on its own: only one on another file system gets no capacity.
+    #[test]
+    fn a_mounted_disk_has_no_limit() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("node-2")).unwrap();
+        std::os::unix::fs::symlink("/proc", dir.path().join("node-2/disk-1")).unwrap();
+        let shape = Shape {
+            metas: 1,
+            racks: 2,
+            nodes_per_rack: 1,
+            disks: 2,
+            disk_bytes: Some(1 << 30),
+            base_port: 0,
+            log: DEFAULT_LOG.to_owned(),
+            suspect_after_ms: 3_000,
+            down_after_ms: 15_000,
+            snapshot_every_entries: 20_000,
+        };
+        Layout::open_or_make(dir.path(), &shape).unwrap();
+
+        let limited = Some("1024MiB");
+        for (node, expected) in [("node-1", [limited, limited]), ("node-2", [limited, None])] {
+            let config = read_toml(&Daemon::new(dir.path(), node).config()).unwrap();
+            let disks = config["node"]["disk"].as_array().unwrap();
+            let capacities = Vec::from_iter(disks.iter().map(|disk| disk.get("capacity")?.as_str()));
+            assert_eq!(capacities, expected, "{node}");
+        }
+    }
 }

@@ -9,6 +9,7 @@
 //!   cluster.toml       the layout: read again by the next start
 //!   clusterctl.toml    for clusterctl, as operator
 //!   ca/  certs/
+//!   pid  log           of `cadoled dev` itself; it has a log only in the background
 //!   meta-1/  meta.toml  data/  log  pid
 //!   node-1/  node.toml  data/  disk-0/  disk-1/  log  pid
 //!   s3-1/    s3.toml  log  pid

@@ -5,8 +5,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Parser, Subcommand};
-use launcher::{Daemon, Layout, MetaServer, S3Gateway, StorageNode, ports, select};
-use proto::{Identity, Label, MetaId, NodeId};
+use launcher::{Daemon, Layout, MetaServer, S3Gateway, StorageNode, select};
+use proto::{Label, MetaId, NodeId};
 
 /// Configures and starts the daemons of a test cluster. Daemons have the names of `cadoled dev kill`.
 #[derive(Parser)]
@@ -73,9 +73,7 @@ fn add(dir: &Path, addition: Addition) -> anyhow::Result<()> {
             layout.nodes.push(node);
         }
         Addition::Twin { id, rack } => {
-            let address = ports::free_address()?;
-            installer.twin(&Identity::Node(NodeId(id)), &address)?.set(&format!("node.rack = '{rack}'"))?;
-            layout.nodes.push(StorageNode { id: NodeId(id), rack, address });
+            layout.add_twin(dir, NodeId(id), rack)?;
         }
         Addition::Gateway { name, address, profile, sealing_key } => {
             let gateway = S3Gateway { name, address };

@@ -52,6 +52,11 @@ impl Daemon {
         Self { home: dir.join(name), name: name.to_owned() }
     }
 
+    /// The process of `cadoled dev` that supervises the daemons in `dir`. It has neither a configuration nor a [`Self::command`].
+    pub fn supervisor(dir: &Path) -> Self {
+        Self { home: dir.to_owned(), name: "the supervisor".to_owned() }
+    }
+
     /// The name, such as `meta-1` or `node-3`.
     pub fn name(&self) -> &str {
         &self.name
@@ -132,12 +137,20 @@ impl Daemon {
         adapt(command.env(THREADS, threads));
         // Ctrl-C in the terminal must reach only the supervisor.
         let child = self.spawn(command.process_group(0))?;
-        let pid = child.id();
+        self.write_pid(child.id())?;
+        Ok(Some(child))
+    }
+
+    /// Records that this process is the daemon.
+    ///
+    /// # Errors
+    ///
+    /// When the process has ended, or the pid file cannot be written.
+    pub fn write_pid(&self, pid: u32) -> anyhow::Result<()> {
         let Some(started) = started_at(pid) else {
             bail!("{} ended at its start: {}", self.name, self.end_of_log());
         };
-        fs::write(self.home.join("pid"), format!("{pid} {started}\n"))?;
-        Ok(Some(child))
+        Ok(fs::write(self.home.join("pid"), format!("{pid} {started}\n"))?)
     }
 
     /// The command that runs the daemon, with `cadoled` or with the program beside it.
