@@ -99,6 +99,7 @@ fn configure(dir: &Path, layout: &Layout, sealing: &str) -> anyhow::Result<Strin
     let gateway = S3Gateway { name: NAME.to_owned(), address: address.clone() };
     let daemon = layout.installer(dir)?.gateway(&gateway, PROFILE, "sealing.key")?;
     daemon.set(&format!("public = ['{TENANT}/{PUBLIC}']"))?;
+    layout.pass_on_log_filter(dir, &daemon)?;
     fs::write(dir.join(NAME).join("sealing.key"), sealing)?;
     let operators = Layout::clusterctl_config(dir);
     let text = fs::read_to_string(&operators)?;

@@ -1,8 +1,10 @@
 //! `cadoled dev`: a cluster of separate processes on loopback, for development and tests.
 
+mod background;
 mod bootstrap;
 mod gateway;
 mod portal;
+mod rack;
 mod restarts;
 mod room;
 mod temporary;
@@ -42,6 +44,12 @@ pub struct Arguments {
     /// Also run a second site in DIR/vault, which is the vault of the first.
     #[arg(long)]
     vault: bool,
+    /// Return when the cluster serves, and let it run until `cadoled dev stop`. Further messages go to DIR/log.
+    #[arg(long, conflicts_with = "temporary")]
+    background: bool,
+    /// Be the process that --background leaves running.
+    #[arg(long, hide = true)]
+    detached: bool,
     /// For tests: run no gateway, and end with the standard input. DIR must not exist, and is removed at the end.
     #[arg(long, conflicts_with = "vault")]
     temporary: bool,
@@ -65,6 +73,10 @@ struct ShapeArguments {
     /// Disks of each node of a new cluster.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=20))]
     disks: u32,
+    /// Size of each disk of a new cluster, such as 1GiB. A disk that you have mounted keeps its own size. Default: the size of the
+    /// file system, or a share of its free space if it is nearly full.
+    #[arg(long, value_name = "SIZE", value_parser = room::parse_disk_size)]
+    disk_size: Option<u64>,
     /// First port of a new cluster. 0 selects any free ports.
     #[arg(long, default_value_t = 7101)]
     base_port: u16,
@@ -77,6 +89,8 @@ struct ShapeArguments {
 enum Command {
     /// Run the cluster until Ctrl-C. This is the default.
     Up,
+    /// Stop the cluster as Ctrl-C does, and wait until it has ended. Its data stays.
+    Stop,
     /// Kill daemons with SIGKILL: meta-1, node-3, s3-1, rack-2, metas, nodes, gateways, portal, puller, all.
     Kill {
         /// Names of the daemons.
@@ -101,6 +115,8 @@ enum Command {
         #[arg(required = true)]
         names: Vec<String>,
     },
+    /// Add a rack like rack-1 to the running cluster, and wait until its disks are up.
+    AddRack,
     /// Add the S3 gateway s3-1 to a running temporary cluster. DIR/s3-1/env then has the settings of S3 clients.
     Gateway,
     /// List the daemons and show which of them are running.
@@ -120,7 +136,11 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
     match &arguments.command {
         None | Some(Command::Up) if arguments.temporary => temporary::run(&dir, &arguments.shape.shape()),
         _ if arguments.temporary => bail!("--temporary starts a new cluster: leave it out for this command"),
-        None | Some(Command::Up) => up(&dir, &arguments.shape.shape(), arguments.vault),
+        None | Some(Command::Up) if arguments.background => background::start(&dir),
+        _ if arguments.background => bail!("--background starts the cluster: leave it out for this command"),
+        None | Some(Command::Up) => up(&dir, arguments),
+        Some(Command::Stop) => background::stop(&dir),
+        Some(Command::AddRack) => rack::add(&dir),
         Some(Command::Kill { names }) => {
             let daemons = select(&dir, names)?;
             daemons.iter().try_for_each(Daemon::kill)?;
@@ -151,7 +171,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
                 Some(pid) => format!("{:<8} runs as process {pid}", daemon.name()),
                 None => format!("{:<8} does not run", daemon.name()),
             };
-            Ok(select(&dir, &["all".to_owned()])?.iter().map(line).collect::<Vec<_>>().join("\n"))
+            Ok(all_daemons(&dir)?.iter().map(line).collect::<Vec<_>>().join("\n"))
         }
     }
 }
@@ -163,7 +183,7 @@ impl ShapeArguments {
             racks: self.racks,
             nodes_per_rack: self.nodes_per_rack,
             disks: self.disks,
-            disk_bytes: None,
+            disk_bytes: self.disk_size,
             base_port: self.base_port,
             log: self.log.clone(),
             suspect_after_ms: 3_000,
@@ -171,6 +191,10 @@ impl ShapeArguments {
             snapshot_every_entries: 20_000,
         }
     }
+}
+
+fn all_daemons(dir: &Path) -> anyhow::Result<Vec<Daemon>> {
+    select(dir, &["all".to_owned()])
 }
 
 fn listed(what: &str, daemons: &[Daemon]) -> String {
@@ -190,12 +214,14 @@ fn lock(dir: &Path) -> anyhow::Result<File> {
     Ok(lock)
 }
 
-fn up(dir: &Path, shape: &Shape, has_vault: bool) -> anyhow::Result<String> {
+fn up(dir: &Path, arguments: &Arguments) -> anyhow::Result<String> {
+    let shape = &arguments.shape.shape();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let (mut main, mut second) = (Supervisor::open(dir, shape)?, None);
+    Daemon::supervisor(dir).write_pid(std::process::id())?;
     let run = async {
         let mut paragraphs = main.start().await?;
-        if has_vault {
+        if arguments.vault {
             // The ports are chosen now, while the first site holds its own.
             let site = Supervisor::open(&vault::directory(dir), &Shape { base_port: 0, ..shape.clone() })?;
             let started = second.insert(site).start_as_vault(dir).await;
@@ -203,7 +229,7 @@ fn up(dir: &Path, shape: &Shape, has_vault: bool) -> anyhow::Result<String> {
                 &started.context("cannot start the vault; without --vault, the first site runs alone")?;
         }
         // The parent process may have closed its end of the pipe.
-        let _ = writeln!(std::io::stdout(), "{}", commands(dir, &paragraphs));
+        let _ = writeln!(std::io::stdout(), "{}", commands(dir, &paragraphs, arguments.detached));
         loop {
             tokio::time::sleep(POLL).await;
             second.iter_mut().chain([&mut main]).for_each(Supervisor::restart_failed);
@@ -243,7 +269,6 @@ struct Supervisor {
     layout: Layout,
     _lock: File,
     program: PathBuf,
-    daemons: Vec<Daemon>,
     children: Vec<(String, Child)>,
     restarts: Restarts,
 }
@@ -258,7 +283,6 @@ impl Supervisor {
             layout,
             _lock: lock,
             program: std::env::current_exe().context("cannot find the path of this program")?,
-            daemons: select(dir, &["all".to_owned()])?,
             children: Vec::new(),
             restarts: Restarts::default(),
         })
@@ -287,9 +311,6 @@ impl Supervisor {
         let daemon = Daemon::new(&self.dir, name);
         if let Some(child) = daemon.start(&self.program)? {
             self.children.push((name.to_owned(), child));
-        }
-        if !self.daemons.iter().any(|known| known.name() == name) {
-            self.daemons.push(daemon);
         }
         Ok(())
     }
@@ -417,19 +438,22 @@ impl Supervisor {
 
 impl Drop for Supervisor {
     fn drop(&mut self) {
-        if let Err(error) = launcher::stop(&self.daemons) {
+        // Another command may have added a rack, so the layout is read again.
+        if let Err(error) = all_daemons(&self.dir).and_then(|daemons| launcher::stop(&daemons)) {
             eprintln!("{error:#}");
         }
         self.ended();
     }
 }
 
-fn commands(dir: &Path, paragraphs: &str) -> String {
+fn commands(dir: &Path, paragraphs: &str, is_detached: bool) -> String {
+    let terminal = if is_detached { "" } else { ", in another terminal" };
+    let last_line = if is_detached { background::last_line(dir) } else { "Ctrl-C stops it.".to_owned() };
     let programs = std::env::current_exe().ok().and_then(|cadoled| cadoled.parent().map(Path::to_path_buf));
     let path = programs.map(|programs| format!(" PATH={}:\"$PATH\"", word(&programs))).unwrap_or_default();
     format!(
         "the cluster is ready; its data is under {place}\n\n\
-         try, in another terminal:\n\
+         try{terminal}:\n\
          \x20 export CADOLE_CONFIG={config}{path}\n\
          \x20 clusterctl status\n\
          \x20 clusterctl object put README.md {BUCKET}/README.md\n\
@@ -437,7 +461,7 @@ fn commands(dir: &Path, paragraphs: &str) -> String {
          \x20 cadoled dev --dir {dir} kill rack-2\n\
          \x20 clusterctl object get {BUCKET}/README.md -\n\
          \x20 cadoled dev --dir {dir} start rack-2\n\n\
-         {paragraphs}Ctrl-C stops it.",
+         {paragraphs}{last_line}",
         place = dir.display(),
         dir = word(dir),
         config = word(&Layout::clusterctl_config(dir)),

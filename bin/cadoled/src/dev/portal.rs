@@ -31,7 +31,7 @@ pub(super) struct Portal {
 impl Portal {
     /// Configures the portal and the gateway's API for it, unless that is done. New links replace those of the last start.
     pub(super) async fn prepare(dir: &Path, layout: &Layout, access: &Access) -> anyhow::Result<Self> {
-        let address = configure(dir, access)?;
+        let address = configure(dir, layout, access)?;
         let ring = SealingKeyRing::parse(&os::text::read(&dir.join(&access.gateway).join("sealing.key"))?)?;
         let cluster = bootstrap::connect(dir, layout).await?;
         let mut links = "or open the tenant's portal in a browser on this machine:\n".to_owned();
@@ -50,7 +50,7 @@ impl Portal {
 }
 
 /// Returns the portal's address.
-fn configure(dir: &Path, access: &Access) -> anyhow::Result<String> {
+fn configure(dir: &Path, layout: &Layout, access: &Access) -> anyhow::Result<String> {
     let [own_file, gateway_file] = [PORTAL, &access.gateway].map(|name| Daemon::new(dir, name).config());
     if own_file.exists() {
         return listen(&read_toml(&own_file)?.into());
@@ -75,6 +75,7 @@ fn configure(dir: &Path, access: &Access) -> anyhow::Result<String> {
     };
     fs::create_dir_all(dir.join(PORTAL))?;
     write_toml(&own_file, &config)?;
+    layout.pass_on_log_filter(dir, &Daemon::new(dir, PORTAL))?;
     Ok(address)
 }
 

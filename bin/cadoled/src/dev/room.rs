@@ -5,14 +5,23 @@
 
 use std::path::Path;
 
+use anyhow::ensure;
 use launcher::Shape;
+use proto::ByteSize;
 
 /// The least capacity of a disk. Its segments then have 8 MiB, as on all disks of up to 32 GiB.
 const DISK_BYTES_MIN: u64 = 512 << 20;
 
-/// The shape for a new cluster in the existing directory `dir`.
+/// Parses the value of `--disk-size` into bytes.
+pub(super) fn parse_disk_size(text: &str) -> anyhow::Result<u64> {
+    let ByteSize(bytes) = text.parse()?;
+    ensure!(bytes >= DISK_BYTES_MIN, "a disk needs at least {}", ByteSize(DISK_BYTES_MIN));
+    Ok(bytes)
+}
+
+/// The shape for a new cluster in the existing directory `dir`. A capacity that the user has chosen stays.
 pub(super) fn fit(shape: &Shape, dir: &Path) -> Shape {
-    if has_mounted_disks(dir) {
+    if shape.disk_bytes.is_some() {
         return shape.clone();
     }
     let Ok(found) = rustix::fs::statvfs(dir) else { return shape.clone() };
@@ -20,14 +29,6 @@ pub(super) fn fit(shape: &Shape, dir: &Path) -> Shape {
     let available_bytes = found.f_bavail.saturating_mul(found.f_frsize);
     let disks = shape.racks * shape.nodes_per_rack * shape.disks;
     Shape { disk_bytes: disk_bytes(capacity_bytes, available_bytes, disks.into()), ..shape.clone() }
-}
-
-/// Whether the user has mounted other file systems for the disks, which then take no room from `dir`.
-fn has_mounted_disks(dir: &Path) -> bool {
-    match (rustix::fs::stat(dir), rustix::fs::stat(dir.join("node-1/disk-0"))) {
-        (Ok(cluster), Ok(disk)) => cluster.st_dev != disk.st_dev,
-        _ => false,
-    }
 }
 
 /// Disks get equal shares of the free space if less than a quarter of the file system is free. Otherwise they need no limit.
@@ -51,14 +52,8 @@ mod tests {
     }
 
     #[test]
-    fn only_another_file_system_is_a_mounted_disk() {
-        let dir = tempfile::tempdir().unwrap();
-        let disk = dir.path().join("node-1/disk-0");
-        assert!(!has_mounted_disks(dir.path()));
-        std::fs::create_dir_all(&disk).unwrap();
-        assert!(!has_mounted_disks(dir.path()));
-        std::fs::remove_dir(&disk).unwrap();
-        std::os::unix::fs::symlink("/proc", &disk).unwrap();
-        assert!(has_mounted_disks(dir.path()));
+    fn a_useless_disk_size_is_refused() {
+        assert_eq!(parse_disk_size("512MiB").unwrap(), DISK_BYTES_MIN);
+        assert!(parse_disk_size("511MiB").unwrap_err().to_string().contains("at least 512 MiB"));
     }
 }
