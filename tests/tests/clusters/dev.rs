@@ -5,13 +5,18 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use launcher::Daemon;
+use launcher::{Daemon, read_toml};
 use prerequisites::Prerequisite;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::process::Signal;
-use tests::program::{self, Running};
+use tests::program::{self, Running, Said};
 use tests::scratch::Scratch;
 use tests::{TestCluster, eventually};
+
+use crate::vault::isolated_tests;
+
+/// The flags of a cluster with one metadata server, and three racks of one node.
+const SMALL: &str = "--base-port=0 --metas=1 --nodes-per-rack=1 --disk-size=512MiB";
 
 /// A running `cadoled dev`. Dropping it stops the cluster as Ctrl-C does.
 pub(super) struct Dev {
@@ -59,18 +64,78 @@ impl Drop for Dev {
     }
 }
 
+/// Runs `cadoled dev` with the words of this line, for the cluster in `dir`.
+fn dev_in(dir: &Path, line: &str) -> Said {
+    program::run(Command::new(program::path("cadoled")).args(["dev", "--dir"]).arg(dir).args(line.split(' ')))
+}
+
+/// Dropping it stops a cluster that runs in the background.
+struct Background<'a>(&'a Path);
+
+impl Drop for Background<'_> {
+    fn drop(&mut self) {
+        dev_in(self.0, "stop");
+    }
+}
+
+/// Each command of `docs/tutorial.md` prints what the page shows.
+#[test]
+fn the_tutorial_is_true() {
+    let Some(mut python) = isolated_tests("tutorial", &["reader"]) else { return };
+    program::run(&mut python).ok();
+}
+
+/// `--background` returns when the cluster serves, or says why it has not started. `stop` ends all its processes. The disk size and
+/// the log filter reach the daemons.
+#[test]
+fn a_cluster_runs_in_the_background() {
+    let scratch = Scratch::create();
+    let dir = scratch.path();
+    let _cluster = Background(dir);
+    let started = dev_in(dir, &format!("--background --log=warn {SMALL}")).ok().out;
+    assert!(started.contains("the cluster is ready") && !started.contains("Ctrl-C"), "{started}");
+    let config = |name: &str| read_toml(&Daemon::new(dir, name).config()).expect(name);
+    assert_eq!(config("node-3")["node"]["disk"][1]["capacity"].as_str(), Some("512MiB"));
+    for name in ["meta-1", "node-3", "s3-1", "portal"] {
+        assert!(Daemon::new(dir, name).is_alive(), "{name}");
+        assert_eq!(config(name)["log"]["level"].as_str(), Some("warn"), "{name}");
+    }
+    dev_in(dir, "--background").failed_with(&["has not started", "another `cadoled dev` is running"]);
+
+    assert!(Daemon::supervisor(dir).is_alive());
+    dev_in(dir, "stop").ok();
+    assert_eq!(Daemon::supervisor(dir).pid(), None);
+    let daemons = dev_in(dir, "ps").ok().out;
+    assert!(!daemons.contains("runs as"), "{daemons}");
+}
+
+/// The disks of an added rack are up when the command returns. Its nodes stop with the cluster, and start with it again.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_added_rack_belongs_to_the_cluster() {
+    let scratch = Scratch::create();
+    let dir = scratch.path();
+    let dev = Dev::start_in(dir, &Vec::from_iter(SMALL.split(' '))).await;
+    let added = dev_in(dir, "add-rack").ok().out;
+    assert!(added.starts_with("added rack-4: node-4\n"), "{added}");
+    let mut clusterctl = Command::new(program::path("clusterctl"));
+    clusterctl.current_dir(dir).args(["--config", "clusterctl.toml", "--json", "disk", "ls"]);
+    let disks = program::run(&mut clusterctl).ok().json();
+    let new = disks.as_array().expect("a list").iter().filter(|disk| disk["node"] == 4);
+    assert_eq!(new.count(), 2, "{disks}");
+
+    drop(dev);
+    let node = Daemon::new(dir, "node-4");
+    assert_eq!(node.pid(), None);
+    dev_in(dir, "add-rack").failed_with(&["the cluster is not running"]);
+    let _dev = Dev::start_in(dir, &[]).await;
+    assert!(node.is_alive());
+}
+
 /// `dev start` returns when the daemons serve, also right after `dev kill`, and fails for a daemon that has exited.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_started_daemon_serves() {
     let cluster = TestCluster::start(tests::shape()).await;
-    let dev = |line: &str| {
-        program::run(
-            Command::new(program::path("cadoled"))
-                .args(["dev", "--dir"])
-                .arg(cluster.path())
-                .args(line.split(' ')),
-        )
-    };
+    let dev = |line: &str| dev_in(cluster.path(), line);
     for _ in 0..5 {
         dev("kill meta-1 node-1").ok();
         dev("start meta-1 node-1").ok();

@@ -7,10 +7,11 @@ use super::filter::{Part, tests_in};
 use super::workspace::{REAL, Workspace};
 
 /// Each directory of Python tests, with the modules of the suite `clusters` that run them.
-const DIRECTORIES: [(&str, &[&str]); 4] = [
+const DIRECTORIES: [(&str, &[&str]); 5] = [
     ("tests/portal", &["portal::", "released::"]),
     ("tests/s3", &["s3::", "released::", "rehearsal::"]),
     ("tests/advice", &["advice::"]),
+    ("tests/tutorial", &["dev::"]),
     ("tests/vault", &["vault::", "encryption::", "released::"]),
 ];
 
