@@ -8,6 +8,7 @@ mod deb;
 mod demo;
 mod machines;
 mod manual;
+mod model;
 mod mutants;
 mod nightly;
 mod release;
@@ -59,12 +60,18 @@ enum Command {
     Api(test::api::Arguments),
     /// Check a change in minutes: format, clippy, and the quick tests of the changed crates and their dependents.
     Check(test::check::Arguments),
-    /// Run some tests, or without a filter all checks: format, Python, manual, dependencies, clippy, API, tests, simulator, chaos, machines.
+    /// Run some tests, or without a filter all checks: format, Python, manual, dependencies, clippy, API, model, tests, simulator, chaos, machines.
     Test(test::Arguments),
     /// Run the slow tests as jobs of under ten minutes, beginning with those whose last pass is the oldest.
     Nightly(nightly::Arguments),
     /// Run whole clusters under faults in the simulator. The default is one minute of fresh seeds.
     Sim(Box<simdriver::Arguments>),
+    /// Try every order of the steps in a shard's life, in a small model. `--help` has the options.
+    #[command(disable_help_flag = true)]
+    Model {
+        #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
+        arguments: Vec<std::ffi::OsString>,
+    },
     /// Run a cluster of the real programs under a seeded schedule of faults. `--help` has the options.
     #[command(disable_help_flag = true)]
     Chaos {
@@ -113,6 +120,10 @@ fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::Test(arguments) => in_workspace(|here| test::run(&arguments, here))?,
         Command::Nightly(arguments) => in_workspace(|_| nightly::run(&arguments))?,
         Command::Sim(arguments) => return simdriver::run(&arguments),
+        Command::Model { arguments } => {
+            let has_passed = model::checker()?.args(arguments).status()?.success();
+            return Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+        }
         // The parser would swallow a leading `--`.
         Command::Chaos { .. } => return chaos::run(&std::env::args_os().skip(2).collect::<Vec<_>>()),
         Command::ChaosPlants => chaos::plants()?,

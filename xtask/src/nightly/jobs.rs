@@ -124,6 +124,7 @@ fn listed() -> anyhow::Result<Vec<Job>> {
         journeys.args(["journeys", "--count", "2000", "--seed", seed]);
         Ok(journeys)
     }));
+    jobs.push(Job::without_seed("lifecycle-model", crate::model::checker));
     if geteuid().is_root() || !Prerequisite::Root.is_waived() {
         jobs.extend(
             chaos::PLANTS.map(|plant| {

@@ -72,6 +72,7 @@ fn everything(times: &mut Times, skipped: &mut Vec<String>) -> anyhow::Result<()
     skipped.extend(times.step("dependencies", dependencies::check)?);
     times.step("clippy", clippy)?;
     skipped.extend(times.step("public API", api::check)?);
+    times.step("model", crate::model::test)?;
     let all = Selection::all().with(prerequisites::PYTHON_TESTS, "");
     let mut nextest = times.step("build tests, programs and services", || all.prepare(false))?;
     let examples = ["test", "--workspace", "--doc", "--quiet"];
