@@ -8,6 +8,7 @@ import datetime
 import functools
 import json
 import os
+import re
 import shutil
 import types
 import unittest
@@ -426,6 +427,17 @@ class Restore(Way):
         self.restore(customer, before, "--remove-newer")
         self.assertEqual((customer.keys(), customer.read("a")), (["a"], OLD))
         self.assertTrue(customer.is_frozen())
+
+    def test_a_thaw_names_the_rules_without_an_alarm(self):
+        customer = Customer(self.main, "thaw")
+        customer.set_rules(**{"-cleanup": MANY_DAYS})
+        customer.ctl("freeze TENANT")
+        self.assertFalse(customer.has_alarm())
+        advice = re.search("(?s)expiry resumes in thaw/share.*first type: clusterctl ([^\n]*)", customer.ctl("thaw TENANT"))
+        customer.ctl("freeze TENANT")
+        self.main.ctl(advice[1])
+        self.assertNotIn("expiry", customer.ctl("thaw TENANT"))
+        self.assertFalse(customer.has_rules())
 
     def test_limits(self):
         customer = Customer(self.main, "limits")

@@ -2,6 +2,7 @@
 
 use client::Cluster;
 use os::Host;
+use proto::text::shell_word;
 use proto::{ErrorCode, TenantName, wire};
 use serde::Serialize;
 
@@ -63,12 +64,14 @@ pub(crate) async fn thaw(session: &Session, tenants: &Tenants) -> anyhow::Result
         // Below level 4, the cluster does not refuse this itself.
         anyhow::bail!(task.refusal_of_thaw().message);
     }
+    let mut warnings = Vec::new();
     for ledger in ledgers.iter().filter(|it| it.frozen.is_some()) {
         tasks.iter().filter_map(|task| own_restore(task, ledger)).for_each(|text| note(&text));
-        if let Some((last, others)) = dangers(&cluster, ledger).await?.split_last() {
-            others.iter().for_each(|danger| note(danger));
-            warn(session, false, last)?;
-        }
+        warnings.extend(dangers(&cluster, ledger).await?);
+    }
+    if let Some((last, others)) = warnings.split_last() {
+        others.iter().for_each(|warning| note(warning));
+        warn(session, false, last)?;
     }
     admin.thaw(name).await?;
     session.format.print(&ThawedJson { thawed: &frozen }, || match (name, &frozen[..]) {
@@ -111,11 +114,10 @@ fn own_restore(task: &wire::Task, ledger: &wire::Ledger) -> Option<String> {
     })
 }
 
-/// The ways in which the deletion of an open alarm could go on after a thaw: its access keys, and the tenant's expiry rules.
+/// The ways in which an attack could go on after a thaw: the access keys of an open alarm, and the tenant's expiry rules.
+///
+/// The rules are named without an alarm, too. An intruder's rule raises none before it has deleted something.
 async fn dangers(cluster: &Cluster<Host>, ledger: &wire::Ledger) -> anyhow::Result<Vec<String>> {
-    if ledger.alarm.is_none() {
-        return Ok(Vec::new());
-    }
     let name: TenantName = ledger.tenant.parse()?;
     let keys = match cluster.admin().access_keys(Some(&name)).await {
         Err(error) if error.code() == Some(ErrorCode::NoSuchTenant) => return Ok(Vec::new()),
@@ -131,9 +133,20 @@ async fn dangers(cluster: &Cluster<Host>, ledger: &wire::Ledger) -> anyhow::Resu
     }
     let tenant = cluster.tenant(name.clone());
     for bucket in tenant.buckets().await? {
-        let rules = tenant.bucket(bucket.name.parse()?).settings().await?.expiry;
-        let resumes = |rule| format!("expiry resumes in {name}/{}: {}", bucket.name, rule_text(rule));
-        dangers.extend(rules.iter().filter(|rule| !rule.is_off).map(resumes));
+        let bucket = bucket.name;
+        let rules = match tenant.bucket(bucket.parse()?).settings().await {
+            // The deletion of a bucket continues during a freeze.
+            Err(error) if error.code() == Some(ErrorCode::NoSuchBucket) => continue,
+            settings => settings?.expiry,
+        };
+        for rule in rules.iter().filter(|rule| !rule.is_off) {
+            dangers.push(format!("expiry resumes in {name}/{bucket}: {}", rule_text(rule)));
+            // An intruder chooses the id, which may look like a flag.
+            dangers.push(format!(
+                "  if an intruder has set it, first type: clusterctl --tenant {name} bucket expiry {bucket} --remove={}",
+                shell_word(&rule.id)
+            ));
+        }
     }
     Ok(dangers)
 }
