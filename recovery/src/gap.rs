@@ -144,8 +144,29 @@ impl<E: Env> Guide<E> {
         if tenants.is_empty() {
             return Ok(None);
         }
-        let plan = tenants.iter().flat_map(plan_lines).collect();
+        let mut plan = Vec::new();
+        for tenant in &tenants {
+            plan.extend(plan_lines(tenant));
+            if let Some(warning) = self.warning_of_later_changes(tenant) {
+                plan.push(format!("{}: {warning}", tenant.name));
+            }
+        }
         Ok(Some(Next::Step(Step { finding, plan, work: Work::Fill(tenants) })))
+    }
+
+    /// The time of an attack limits only the salvage. For the vault's points, it would take the later work of all tenants away.
+    fn warning_of_later_changes(&self, tenant: &TenantGap) -> Option<String> {
+        let until_ms = self.options.salvages_until?.as_millis();
+        if tenant.point.source_ms <= until_ms {
+            return None;
+        }
+        Some(format!(
+            "--until does not limit the vault, which gives the changes until {}. If this tenant was attacked: \
+             clusterctl --tenant {} vault restore --exact --from FILE --as-of {}",
+            time(tenant.point.source_ms),
+            tenant.name,
+            time(until_ms)
+        ))
     }
 
     async fn plan_tenant(&self, gap: &Gap, vault: &Cluster<E>, tenant: &str) -> Result<Found, Error> {
@@ -266,6 +287,9 @@ impl<E: Env> Guide<E> {
                      clusterctl --tenant {} vault restore --exact --from FILE --dry-run",
                     tenant.name
                 ));
+            }
+            if let Some(warning) = self.warning_of_later_changes(tenant) {
+                self.account.of(tenant.name.as_str()).doubt(warning);
             }
             if tenant.lacks_records {
                 progress(&format!("returning the settings of tenant {}", tenant.name));

@@ -30,6 +30,8 @@ pub struct Options {
     pub goes_without_vault: bool,
     /// At a vault: its source is lost, and disconnected.
     pub is_source_lost: bool,
+    /// The beginning of an attack that no alarm reports. The salvage leaves out the puts of all tenants since then.
+    pub salvages_until: Option<Timestamp>,
     /// How much of each version the check reads.
     pub depth: Depth,
     /// Limits the bandwidth between the sites.
@@ -43,6 +45,7 @@ impl Default for Options {
             sealing: None,
             goes_without_vault: false,
             is_source_lost: false,
+            salvages_until: None,
             depth: Depth::Ends,
             link: Link::new(Vec::new()),
         }

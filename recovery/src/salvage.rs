@@ -29,8 +29,13 @@ impl<E: Env> Guide<E> {
             "the metadata was restored to {}, and the disks may have later puts",
             time(last.state_ms)
         );
+        let selection = match self.options.salvages_until {
+            Some(until) => format!("the puts since {} are left out, for all tenants", time(until.as_millis())),
+            None => "the shards do not tell who wrote them: after an attack without an alarm, stop here, and add --until TIME".to_owned(),
+        };
         let plan = vec![
             "the puts of more than 4 KiB that no backup and no vault has return, with new ids, and without their locks, tags and metadata".to_owned(),
+            selection,
             "they get the default retention of their bucket, which nobody can undo in COMPLIANCE mode".to_owned(),
             "a scrub repairs the slots that have moved since the backup".to_owned(),
         ];
@@ -40,7 +45,12 @@ impl<E: Env> Guide<E> {
     pub(crate) async fn salvage(&mut self, progress: Progress<'_>) -> Result<(), Error> {
         let attacks = self.own_attacks().await?.into_iter().chain(self.attacks.values().cloned());
         let attacked_ms = attacks.map(|undo| (undo.tenant, undo.as_of_ms)).collect();
-        let options = Options { attacked_ms, sealing: self.options.sealing.clone(), ..Options::default() };
+        let options = Options {
+            attacked_ms,
+            before: self.options.salvages_until,
+            sealing: self.options.sealing.clone(),
+            ..Options::default()
+        };
         let salvage = Salvage::new(self.site.clone(), options).await?;
         let restoration = salvage.restoration();
         let mut tallies = BTreeMap::<String, Tally>::new();
@@ -54,6 +64,13 @@ impl<E: Env> Guide<E> {
             })
             .await?;
 
+        if let Some(until) = self.options.salvages_until {
+            self.account.site.doubt(format!(
+                "the disks may have puts since {}, which are left out. For each tenant that was not attacked: \
+                 clusterctl --tenant TENANT meta salvage",
+                time(until.as_millis())
+            ));
+        }
         for (disk, problem) in summary.silent_disks {
             self.account
                 .site

@@ -2,9 +2,11 @@
 
 import os
 import shutil
+from time import sleep
 
 from cases import setUpModule  # noqa: F401
 from record import CHOSEN, HEADERS, VERSIONED, Record, retention, tag_set
+from recoveries import IN_DOUBT, LEASE_KEPT_S, moment
 from sites import FAILED, NEEDS_APPROVAL, TENANT, UNREADABLE, TwoSites, eventually
 from tenant import Tenant, error_of
 
@@ -76,6 +78,7 @@ class LostMetadata(Towns):
         (main.dir / "backups").mkdir()
         main.ctl("meta backup-key backup.key")
         main.ctl(f"meta backup {BACKUP}")
+        backup = moment()
         fill(dijon, range(6, 8))
         fill(beaune, range(5, 7))
         fill(self.move_in("autun"), range(5))
@@ -88,6 +91,12 @@ class LostMetadata(Towns):
         dijon.put("bucket-2", "late", 70_000)
         late = {**HEADERS, "Metadata": CHOSEN, "FirstPart": CHOSEN, "Tags": {}, "Body": dijon.latest("bucket-2", "late")["Body"]}
         dijon.add("bucket-2", "late", late)
+        # This put may be an intruder's, and raises no alarm. It gets a write lease of its own.
+        attack = moment()
+        sleep(LEASE_KEPT_S)
+        dijon.put("bucket-2", "suspect", 70_000)
+        suspect = {**late, "Body": dijon.latest("bucket-2", "suspect")["Body"]}
+        del dijon.versions["bucket-2", "suspect"]
         main.kill("meta-1", "s3-1")
         shutil.rmtree(main.dir / "meta-1/data")
 
@@ -98,12 +107,18 @@ class LostMetadata(Towns):
         main.restart()
         self.assertIn("--from vault.toml", main.ctl("recover --yes", NEEDS_APPROVAL))
         self.assertIn("return with their ids", main.ctl("recover --from vault.toml --dry-run"))
-        account = main.json(RECOVER)
+        self.assertIn("does not limit the vault", main.ctl(f"recover --from vault.toml --until {backup} --dry-run"))
+        account = main.json(f"{RECOVER} --until {attack}", IN_DOUBT)
         main.start_gateway(self.sealing_key)
         self.check(main)
         self.assertEqual([(row["tenant"], row["salvaged"]) for row in account["tenants"]], [("autun", 0), ("beaune", 0), (TENANT, 1)])
 
-        self.assertRegex(main.ctl(RECOVER), "(?s)vault accept --source.*can be read")
+        [doubt] = account["doubts"]
+        main.ctl(doubt.split("clusterctl ")[1].replace("TENANT", TENANT) + " --yes")
+        dijon.add("bucket-2", "suspect", suspect)
+        self.check(main)
+
+        self.assertRegex(main.ctl(RECOVER), "(?s)add --until TIME.*vault accept --source.*can be read")
         self.check(main)
         second.pull(FAILED)
         second.with_approval("vault accept --source")

@@ -20,6 +20,7 @@ from sites import FAILED, NEEDS_APPROVAL, UNREADABLE, Site, TwoSites, create_net
 from tenant import Tenant, error_of
 
 NOT_FOUND = 3
+IN_DOUBT = 8
 # A client reuses a write lease for this long: `KEPT_FOR` in client/src/leases.rs.
 LEASE_KEPT_S = 1
 SHARE = {"Bucket": "share"}

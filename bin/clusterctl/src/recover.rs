@@ -8,10 +8,11 @@ use client::Cluster;
 use client::read_back::{Depth, Verdict};
 use os::Host;
 use proto::text::with_causes;
-use proto::{ProfileName, printable};
+use proto::{ProfileName, Timestamp, printable};
 use serde::Serialize;
 
 use crate::meta::backup::Backups;
+use crate::shared::arguments::parse_time;
 use crate::shared::exit::EXIT_WAITS;
 use crate::shared::key_file::OptionalRing;
 use crate::shared::outcome::{self, CheckJson};
@@ -36,6 +37,9 @@ pub(crate) struct Arguments {
     /// At a vault: the main site is lost and disconnected, so this site takes over.
     #[arg(long, conflicts_with = "from")]
     source_is_lost: bool,
+    /// After an attack without an alarm: salvage only the puts that began before this time. It does not limit the vault.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "source_is_lost")]
+    until: Option<Timestamp>,
     #[command(flatten)]
     backups: Backups,
     /// The profile of the buckets that have to be created. Default: the only one.
@@ -73,6 +77,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         sealing: arguments.ring.read(session)?,
         goes_without_vault: arguments.without_vault,
         is_source_lost: arguments.source_is_lost,
+        salvages_until: arguments.until,
         depth: if arguments.read_all { Depth::Whole } else { Depth::Ends },
         link: arguments.bandwidth.link(),
     };
