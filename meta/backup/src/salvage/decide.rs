@@ -94,11 +94,6 @@ fn is_older(put: proto::ExtentId, changed_ms: u64) -> bool {
     put.granted().as_millis() + LEASE_MS < changed_ms
 }
 
-/// Whether the put may have begun after this time.
-pub(super) fn may_begin_after(put: proto::ExtentId, time_ms: u64) -> bool {
-    !is_older(put, time_ms)
-}
-
 fn check_parts(parts: &BTreeMap<u32, PartPut>) -> Result<(), String> {
     let gap = (1..).zip(parts).find(|(next, (number, part))| next != *number || !part.is_whole);
     gap.map_or(Ok(()), |(number, _)| Err(format!("part {number} of its upload is missing or incomplete")))
@@ -138,10 +133,13 @@ fn upload_has_end(parts: &BTreeMap<u32, PartPut>, bytes: u64, sent: u64) -> Resu
 }
 
 /// The fate of each candidate, if all puts succeed. The candidates are ordered, the oldest first.
+///
+/// A put that may have begun after `attacked_ms` is left out, and so does not supersede an honest one.
 pub(super) fn decide(
     candidates: &[Candidate<'_>],
     latest: &Latest,
     restored_ms: u64,
+    attacked_ms: Option<u64>,
     options: &Options,
 ) -> Vec<Fate> {
     // A mark that a client has copied from another key names none of these puts.
@@ -176,6 +174,7 @@ pub(super) fn decide(
             Err(problem) => Fate::Incomplete(problem.clone()),
             Ok(_) if options.keeps_existing && replaces && salvaged.is_none() => Fate::Exists,
             Ok(false) if !options.takes_open_ends => Fate::OpenEnd,
+            Ok(_) if attacked_ms.is_some_and(|ms| !is_older(put, ms)) => Fate::Suspect,
             Ok(_) => Fate::TakenBack { replaces },
         }
     };
@@ -211,9 +210,18 @@ mod tests {
     }
 
     fn fates(hints: &[ObjectHint], latest: &Latest, options: &Options) -> Vec<Fate> {
+        fates_after_attack(hints, latest, None, options)
+    }
+
+    fn fates_after_attack(
+        hints: &[ObjectHint],
+        latest: &Latest,
+        attacked_ms: Option<u64>,
+        options: &Options,
+    ) -> Vec<Fate> {
         let versions = versions(hints);
         let candidates = Vec::from_iter(versions.iter().map(|version| Candidate::new(version, None)));
-        decide(&candidates, latest, RESTORED_MS, options)
+        decide(&candidates, latest, RESTORED_MS, attacked_ms, options)
     }
 
     fn written(changed_ms: u64) -> Latest {
@@ -237,6 +245,20 @@ mod tests {
             (Latest { version: None, ..written(u64::MAX) }, &usual, [Superseded, Superseded]),
         ] {
             assert_eq!(fates(&puts, &latest, options), expected, "{latest:?}");
+        }
+    }
+
+    /// An intruder has overwritten a file that only the disks have. The honest put returns.
+    #[test]
+    fn a_suspect_put_hides_no_honest_one() {
+        let puts = [short(&hint("a", 10_000)), short(&hint("a", 30_000))];
+        for (attacked_ms, expected) in
+            [(20_000, [NEW, Fate::Suspect]), (11_000, [Fate::Suspect, Fate::Suspect])]
+        {
+            assert_eq!(
+                fates_after_attack(&puts, &Latest::default(), Some(attacked_ms), &Options::default()),
+                expected
+            );
         }
     }
 

@@ -284,15 +284,10 @@ impl<E: Env> Salvage<E> {
                     .collect());
             }
         };
-        let fates = decide(&candidates, &latest, self.restoration.restored_ms(), &self.options);
+        let attacked_ms = self.options.attacked_ms.get(name.tenant.as_str()).copied();
+        let fates = decide(&candidates, &latest, self.restoration.restored_ms(), attacked_ms, &self.options);
         let (mut expected, mut all) = (latest.version, Vec::new());
         for (candidate, mut fate) in candidates.iter().zip(fates) {
-            let attacked_ms = self.options.attacked_ms.get(name.tenant.as_str());
-            if matches!(fate, Fate::TakenBack { .. })
-                && attacked_ms.is_some_and(|ms| decide::may_begin_after(candidate.version.put, *ms))
-            {
-                fate = Fate::Suspect;
-            }
             let mut keys = None;
             if matches!(fate, Fate::TakenBack { .. }) {
                 match self.keys_for(name, candidate.version).await {
