@@ -178,6 +178,17 @@ pub(crate) fn attacked() -> wire::GetStatusReply {
     status
 }
 
+/// The healthy cluster, in which an operator's certificate has deleted much of a tenant.
+pub(crate) fn emptied_by_operator() -> wire::GetStatusReply {
+    let actor =
+        wire::Actor { identity: "operator/alice".into(), serial: vec![7; 16].into(), ..Default::default() };
+    let alarm =
+        wire::MassDeletion { began_ms: NOW_MS, actor: Some(actor), versions: 1000, ..Default::default() };
+    let mut status = healthy();
+    status.protection.get_or_insert_default().ledgers = vec![ledger("dijon", |row| row.alarm = Some(alarm))];
+    status
+}
+
 /// The healthy cluster, in which a backup program has raised a false alarm before an intruder began.
 pub(crate) fn with_two_suspects() -> wire::GetStatusReply {
     let suspect = |key: &str, bucket: &str, began_ms| wire::MassDeletion {

@@ -86,11 +86,19 @@ impl<E: Env> Guide<E> {
                 authors(undo)
             )
         };
-        Ok(Some(Next::Step(Step {
-            finding,
-            plan: attacks.iter().map(line).collect(),
-            work: Work::Freeze(attacks),
-        })))
+        let mut plan = Vec::new();
+        for undo in &attacks {
+            plan.push(line(undo));
+            for actor in &undo.authors {
+                let Some(operator) = monitor::health::operator(actor) else { continue };
+                plan.push(format!(
+                    "{0}: if {operator} has deleted on purpose, stop here, and type: clusterctl tenant incident {0} --close --by {1}",
+                    undo.tenant,
+                    actor.word()
+                ));
+            }
+        }
+        Ok(Some(Next::Step(Step { finding, plan, work: Work::Freeze(attacks) })))
     }
 
     /// A freeze alone leaves the intruder his reads.

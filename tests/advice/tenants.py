@@ -29,6 +29,16 @@ class Tenants(WithGateway):
                 frozen.type("tenant thaw")
         cluster.ctl("object get files/work/149 back")
 
+    def test_an_operator_has_deleted_on_purpose(self):
+        cluster = self.cluster
+        cluster.put_many("work", 150, 100)
+        cluster.set_clocks(30)
+        cluster.ctl("object rm --recursive files/work/ --yes")
+        with cluster.problem("MASS_DELETION") as advice:
+            advice.says("if operator/alice has deleted them on purpose")
+            self.assertIn(advice.command(""), cluster.ctl("recover --dry-run"))
+            self.assertNotIn("routine", advice.type(""))
+
     def test_a_quota_is_raised(self):
         cluster = self.cluster
         cluster.put("large")

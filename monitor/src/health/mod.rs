@@ -23,6 +23,7 @@ pub use digest::{Entry, digest, verdict};
 pub use known::not_known;
 pub use notices::notices;
 pub use problems::problems;
+pub use tenants::operator;
 pub(crate) use tenants::{alarms, before, close_command, keys, ledgers, recovery_commands};
 pub use topology::small_disks;
 

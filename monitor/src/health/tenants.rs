@@ -1,6 +1,6 @@
 //! Problems of single tenants and their access keys.
 
-use proto::{Timestamp, wire};
+use proto::{Identity, Timestamp, wire};
 
 use super::certificates::expiry;
 use super::{Problem, Subject};
@@ -57,15 +57,29 @@ pub(crate) fn close_command(ledger: &wire::Ledger, alarm: &wire::MassDeletion) -
     }
 }
 
+/// The operator whose certificate this actor has used.
+///
+/// Operators delete in bulk on purpose, as the advice for a full cluster tells them to. So the advice for their alarm first asks
+/// whether they have meant it. The alarm itself stays, since the certificate may be stolen.
+pub fn operator(actor: &wire::Actor) -> Option<&str> {
+    let is_operator =
+        actor.access_key.is_empty() && matches!(actor.identity.parse(), Ok(Identity::Operator(_)));
+    is_operator.then_some(actor.identity.as_str())
+}
+
 /// The commands in one line. A label precedes the thaw, so that pasting the line into a shell leaves the tenant frozen.
 fn recovery_line(ledger: &wire::Ledger, alarm: &wire::MassDeletion) -> String {
     let [steps @ .., thaw] = recovery_commands(ledger, alarm);
-    format!(
-        "{}; afterwards: {}; after a false alarm: {}",
-        Vec::from_iter(steps.into_iter().flatten()).join("; "),
-        thaw.unwrap_or_default(),
-        close_command(ledger, alarm)
-    )
+    let steps = Vec::from_iter(steps.into_iter().flatten()).join("; ");
+    let thaw = thaw.unwrap_or_default();
+    let close = close_command(ledger, alarm);
+    match alarm.actor.as_ref().and_then(operator) {
+        Some(operator) => format!(
+            "if {operator} has deleted them on purpose: {close}; otherwise that certificate is stolen, and another operator \
+             types: {steps}; afterwards: {thaw}"
+        ),
+        None => format!("{steps}; afterwards: {thaw}; after a false alarm: {close}"),
+    }
 }
 
 pub(super) fn mass_deletions(status: &wire::GetStatusReply) -> impl Iterator<Item = Problem> {
@@ -268,6 +282,19 @@ mod tests {
              --prepared-since 1970-01-01T00:00:00.999Z; afterwards: clusterctl tenant thaw dijon; \
              after a false alarm: clusterctl tenant incident dijon --close --by THIEF"
         );
+    }
+
+    /// An operator who has freed space is first told to close the alarm. A thief with that certificate still gets stopped.
+    #[test]
+    fn an_operator_may_have_meant_it() {
+        let next = problems(&crate::tests::emptied_by_operator()).remove(0).next;
+        let (meant, stolen) = next.split_once("; otherwise").expect(&next);
+        assert_eq!(
+            meant,
+            "if operator/alice has deleted them on purpose: clusterctl tenant incident dijon --close"
+        );
+        assert!(stolen.contains("another operator types: clusterctl tenant freeze dijon"), "{next}");
+        assert!(stolen.contains("clusterctl cert revoke"), "{next}");
     }
 
     /// Each restriction is named, and none counts as a problem of the storage.

@@ -7,7 +7,7 @@ use proto::{printable, wire};
 
 use super::{ATTACK, Page, class, for_operators};
 use crate::health::{
-    Code, Problem, Severity, Subject, alarms, close_command, keys, ledgers, recovery_commands,
+    Code, Problem, Severity, Subject, alarms, close_command, keys, ledgers, operator, recovery_commands,
 };
 use crate::space::quota_percent;
 use crate::summary::{is_rack_down, racks};
@@ -215,6 +215,11 @@ impl Page<'_> {
             ],
         );
         let commands = recovery_commands(ledger, alarm);
+        let is_by_operator = alarm.actor.as_ref().and_then(operator).is_some();
+        let closing = html! {
+            p { (language.pick("If this was intended, end the alarm:", "Si c’était voulu, clore l’alerte\u{a0}:")) }
+            (command_line(&close_command(ledger, alarm)))
+        };
         html! {
             (language.pick(
                 format!("{files} ({size}) since {time}, {ago} ago."),
@@ -227,11 +232,17 @@ impl Page<'_> {
                     (language.pick(", in bucket ", ", dans le compartiment ")) strong { (printable(&alarm.bucket)) }
                 }
             }
+            @if is_by_operator {
+                (closing)
+                p { (language.pick(
+                    "Otherwise this certificate is stolen, and another operator takes these steps:",
+                    "Sinon, ce certificat a été volé, et un autre exploitant suit ces étapes\u{a0}:",
+                )) }
+            }
             ol { @for (step, command) in steps.iter().zip(&commands) {
                 @if let Some(command) = command { li { (step) (command_line(command)) } }
             } }
-            p { (language.pick("If this was intended, end the alarm:", "Si c’était voulu, clore l’alerte\u{a0}:")) }
-            (command_line(&close_command(ledger, alarm)))
+            @if !is_by_operator { (closing) }
         }
     }
 }

@@ -78,6 +78,14 @@ fn an_attack_comes_first() {
     }
 }
 
+/// The alarm of an operator's certificate first asks whether the deletion was intended.
+#[test]
+fn an_operator_is_asked_first() {
+    let page = english(&crate::tests::emptied_by_operator(), &[]);
+    let (before_steps, _) = page.split_once("Stop all further changes").unwrap();
+    says(before_steps, &["If this was intended", "Otherwise this certificate is stolen"], &[]);
+}
+
 /// The page states a time for the whole copy only if each bucket has a point.
 #[test]
 fn a_copy_is_as_old_as_its_oldest_point() {

@@ -108,7 +108,9 @@ async fn close(
         for alarm in &open {
             lines.push(format!("the alarm of {} stays", alarm.author()));
         }
-        for alarm in closed.iter().filter(|alarm| !alarm.bucket.is_empty()) {
+        // A routine would also hide an intruder, and an operator's clean-up needs none.
+        let is_by_program = |alarm: &wire::MassDeletion| alarm.actor.as_ref().and_then(monitor::health::operator).is_none();
+        for alarm in closed.iter().filter(|alarm| !alarm.bucket.is_empty() && is_by_program(alarm)) {
             lines.push(format!(
                 "if these losses are ordinary work, declare it: clusterctl --tenant {name} bucket routine {} --pruned-after AGE",
                 alarm.bucket
@@ -250,8 +252,14 @@ impl Report {
         if ledger.frozen.is_none() {
             lines.push(format!("to stop an attack: clusterctl tenant freeze {tenant}"));
         }
-        for command in ledger.alarms().iter().filter_map(|alarm| alarm.actor.as_ref()?.stop_command()) {
-            let line = format!("to lock the intruder out: {command}");
+        for actor in ledger.alarms().iter().flat_map(|alarm| &alarm.actor) {
+            let Some(command) = actor.stop_command() else { continue };
+            let line = match monitor::health::operator(actor) {
+                Some(operator) => format!(
+                    "unless {operator} has deleted them on purpose, another operator locks the thief out: {command}"
+                ),
+                None => format!("to lock the intruder out: {command}"),
+            };
             if !lines.contains(&line) {
                 lines.push(line);
             }
@@ -435,6 +443,24 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("400 versions") && !text.contains('\u{1b}'), "{text}");
+    }
+
+    /// An operator who has freed space is not called an intruder.
+    #[test]
+    fn an_operator_may_have_meant_it() {
+        let actor = wire::Actor {
+            identity: "operator/alice".into(),
+            serial: vec![7; 16].into(),
+            ..Default::default()
+        };
+        let alarm = Some(wire::MassDeletion { began_ms: 9_000, actor: Some(actor), ..Default::default() });
+        let ledger = wire::Ledger { tenant: "dijon".into(), alarm, ..Default::default() };
+        let text =
+            Report::new(8_999, 10_000, ledger, wire::ListHistoryReply::default(), Vec::new()).to_text();
+        assert!(
+            text.contains("unless operator/alice has deleted them on purpose") && !text.contains("intruder"),
+            "{text}"
+        );
     }
 
     /// The offered restore goes back behind the locks that the intruder has lifted.
