@@ -64,6 +64,7 @@ class Growth(WithCluster):
         with cluster.problem("DISK_TOO_SMALL") as advice:
             advice.says("a profile with a smaller --shard-size")
             agree(cluster, "profile rm large")
+            cluster.ctl("profile create large --k 2 --m 2 --shard 64KiB")
 
 
 class Tasks(WithCluster):

@@ -224,6 +224,21 @@ pub(crate) struct NewProfile {
     refuse_below_policy: bool,
 }
 
+impl NewProfile {
+    fn request(&self, shard_bytes: u32) -> wire::CreateProfile {
+        wire::CreateProfile {
+            name: self.name.to_string(),
+            k: self.k,
+            m: self.m,
+            local_groups: self.local_groups,
+            shard_bytes,
+            failure_domain: wire::Domain::from(self.failure_domain).into(),
+            refuse_below_policy: self.refuse_below_policy,
+            ..Default::default()
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 enum ShardSize {
     /// The size that suits the cluster's disks.
@@ -265,22 +280,18 @@ impl From<DomainName> for wire::Domain {
 /// When the topology cannot satisfy the profile. The error names what is missing.
 async fn create_profile(session: &Session, new: &NewProfile) -> anyhow::Result<()> {
     let admin = session.admin().await?;
+    let mut notes = Vec::new();
     let shard_bytes = match new.shard {
         ShardSize::Given(size) => u32::try_from(size.0)
             .with_context(|| format!("--shard-size {size} is too large: the most is 4MiB"))?,
-        ShardSize::Auto => shard_size::suitable(session, &new.name, new.k).await?,
+        ShardSize::Auto => {
+            let choice = shard_size::suitable(&admin, &new.name, new.k).await?;
+            notes = choice.notes(&new.request(choice.bytes()));
+            choice.bytes()
+        }
     };
-    let request = wire::CreateProfile {
-        name: new.name.to_string(),
-        k: new.k,
-        m: new.m,
-        local_groups: new.local_groups,
-        shard_bytes,
-        failure_domain: wire::Domain::from(new.failure_domain).into(),
-        refuse_below_policy: new.refuse_below_policy,
-        ..Default::default()
-    };
-    let made = admin.create_profile(request).await?;
+    let made = admin.create_profile(new.request(shard_bytes)).await?;
+    notes.iter().for_each(|line| note(line));
     if let Some(problem) = admin.status().await.ok().as_ref().and_then(monitor::health::small_disks) {
         note(&format!("warning: {}; {}", problem.text, problem.next));
     }
