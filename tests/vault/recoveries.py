@@ -429,6 +429,17 @@ class Restore(Way):
         self.assertEqual((customer.keys(), customer.read("a")), (["a"], OLD))
         self.assertTrue(customer.is_frozen())
 
+    def test_an_empty_selection_may_be_purged(self):
+        customer = Customer(self.main, "selection")
+        customer.put("a")
+        before = moment()
+        customer.delete("a")
+        self.restore(customer, before, "--bucket share --key mistyped", NOT_FOUND)
+        customer.ctl("tenant purge TENANT --yes")
+        eventually("it is purged", lambda: "are purged" in self.restore(customer, before, "--dry-run"))
+        # The key was not mistyped, and a vault may still have it.
+        self.assertRegex(self.restore(customer, before, "--bucket share --key a", IN_DOUBT), "(?s)matches 0 versions.*are purged")
+
     def test_a_thaw_names_the_rules_without_an_alarm(self):
         customer = Customer(self.main, "thaw")
         customer.set_rules(**{"-cleanup": MANY_DAYS})
@@ -1133,6 +1144,17 @@ class Salvage(SharedDisaster):
         customer.ctl("salvage --yes")
         self.assertEqual([customer.read(key) for key in KEYS], [NEW] * 3)
         self.assert_no_losses(customer)
+
+    @in_stages
+    def test_an_empty_selection(self):
+        customer = Customer(self.main, "selection")
+        yield
+        yield
+        customer.ctl("salvage")
+        customer.ctl("salvage --prefix mistyped/ --dry-run")
+        for flags in ["", "--yes"]:
+            self.assertIn("matches 0 versions", customer.ctl(f"salvage --prefix mistyped/ {flags}", NOT_FOUND))
+            self.main.ctl(f"--tenant mistyped salvage {flags}", NOT_FOUND)
 
     @in_stages
     def test_quotas(self):

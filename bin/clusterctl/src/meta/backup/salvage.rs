@@ -76,8 +76,11 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
     };
     if dry_run || !yes {
         let plan = pass(session.format, &cluster, Options { is_dry: true, ..options.clone() }).await?;
-        if dry_run || ![TAKEN_BACK, REBUILT].iter().any(|fate| plan.counts.contains_key(fate)) {
+        if dry_run {
             return Ok(plan.print(session.format));
+        }
+        if ![TAKEN_BACK, REBUILT].iter().any(|fate| plan.counts.contains_key(fate)) {
+            return end(session.format, &cluster, &plan).await;
         }
         if session.format == Format::Text {
             // The exit status is that of the real pass.
@@ -85,7 +88,23 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
         }
         ask(session, false, "take them back?", "add --yes")?;
     }
-    Ok(pass(session.format, &cluster, options).await?.print(session.format))
+    let report = pass(session.format, &cluster, options).await?;
+    end(session.format, &cluster, &report).await
+}
+
+/// Prints the last pass of a command that is no dry run, and returns its exit status.
+async fn end(format: Format, cluster: &Cluster<Host>, report: &Report) -> anyhow::Result<ExitCode> {
+    let status = report.print(format);
+    if status != ExitCode::SUCCESS || !report.counts.is_empty() {
+        return Ok(status);
+    }
+    // A cluster or a tenant may have had no put since the backup. Any other selection that finds nothing may be mistyped.
+    let Filter { tenant, bucket, prefix } = &report.filter;
+    let mut is_empty = bucket.is_some() || !prefix.is_empty();
+    if let Some(name) = tenant {
+        is_empty |= cluster.admin().tenants().await?.iter().all(|tenant| tenant.name != name.as_str());
+    }
+    Ok(outcome::end(&Outcome { is_empty, ..Outcome::default() }))
 }
 
 /// Runs a salvage, and prints its table as it grows.
@@ -348,15 +367,7 @@ impl Report {
             let lines = self.rebuilt().into_iter().chain([self.headline()]).chain(problems.clone()).chain(self.settings.clone()).chain(limits).chain(unidentified).chain(kept);
             Vec::from_iter(lines).join("\n")
         });
-        if !problems.is_empty() {
-            return ExitCode::FAILURE;
-        }
-        // Without a selection, nothing may have been put since the backup. A selection that finds nothing may be mistyped.
-        let is_selected = self.filter.bucket.is_some() || !self.filter.prefix.is_empty();
-        outcome::end(&Outcome {
-            is_empty: is_selected && self.counts.is_empty() && !self.is_dry,
-            ..Outcome::default()
-        })
+        if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 }
 
