@@ -3,12 +3,12 @@
 mod limit;
 
 use clap::Subcommand;
-use monitor::summary::served_disks;
+use monitor::summary::{counted_nodes, served_disks};
 use proto::{DiskId, NodeId, wire};
 use serde::Serialize;
 
 use crate::shared::json::{VolumeJson, volumes};
-use crate::shared::output::{health, table, view};
+use crate::shared::output::{count, health, table, view};
 use crate::shared::question::ask;
 use crate::shared::session::Session;
 use crate::task;
@@ -204,14 +204,53 @@ struct ConfirmedJson {
 ///
 /// When the cluster refuses, because the node still has slots or still answers.
 async fn remove_node(session: &Session, node: NodeId, yes: bool) -> anyhow::Result<()> {
-    let cluster = session.connect().await?;
-    let question = format!("retire all disks of node {node} permanently?");
-    ask(session, yes, &question, &format!("to retire them: clusterctl node rm {node} --yes"))?;
-    cluster.admin().forget_node(node).await?;
-    session.format.print(&RemovedJson { node: node.0, removed: true }, || {
-        format!("node {node} is removed: its disks are retired, and their ids are never used again")
-    });
+    let admin = session.admin().await?;
+    let removal = Removal::of(&admin.status().await?, node);
+    if let Removal::Retires(disks) = removal {
+        let question = format!("retire {} of node {node} permanently?", count(disks, "disk"));
+        ask(session, yes, &question, &format!("to retire them: clusterctl node rm {node} --yes"))?;
+    }
+    admin.forget_node(node).await?;
+    session.format.print(&RemovedJson { node: node.0, removed: true }, || removal.to_text(node));
     Ok(())
+}
+
+/// What the removal of a node does. A disk that has moved to another node belongs to that one, and stays in service.
+#[derive(Clone, Copy, Debug)]
+enum Removal {
+    /// It retires this number of disks.
+    Retires(u64),
+    /// The disks have moved, or are retired already.
+    NoDisks,
+    /// The node has no disks either, but it counts as long as it answers.
+    StillUp,
+}
+
+impl Removal {
+    fn of(status: &wire::GetStatusReply, id: NodeId) -> Self {
+        let disks = served_disks(status).filter(|(disk, _)| disk.node == id.0).count() as u64;
+        if disks > 0 {
+            Self::Retires(disks)
+        } else if counted_nodes(status).any(|(node, _)| node.id == id.0) {
+            Self::StillUp
+        } else {
+            Self::NoDisks
+        }
+    }
+
+    fn to_text(self, node: NodeId) -> String {
+        match self {
+            Self::Retires(_) => {
+                format!("node {node} is removed: its disks are retired, and their ids are never used again")
+            }
+            Self::NoDisks => format!(
+                "node {node} is removed: it had no disk left to retire. Disks that have moved to another node stay in service"
+            ),
+            Self::StillUp => {
+                format!("node {node} has no disk left to retire, but it still answers: stop its daemon")
+            }
+        }
+    }
 }
 
 /// The reply of `node rm`.
@@ -224,6 +263,24 @@ struct RemovedJson {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Only the disks that the node still has are called retired.
+    #[test]
+    fn moved_disks_are_not_retired() {
+        let text = |disk_on: u32, health: wire::Health| {
+            let node = wire::Node { id: 1, health: health.into(), ..Default::default() };
+            let disk = wire::Disk { node: disk_on, ..Default::default() };
+            let status = wire::GetStatusReply {
+                nodes: vec![wire::NodeStatus { node: Some(node), ..Default::default() }],
+                disks: vec![wire::DiskStatus { disk: Some(disk), ..Default::default() }],
+                ..Default::default()
+            };
+            Removal::of(&status, NodeId(1)).to_text(NodeId(1))
+        };
+        assert!(text(1, wire::Health::Down).contains("its disks are retired"));
+        assert!(text(2, wire::Health::Down).contains("no disk left to retire. Disks that have moved"));
+        assert!(text(2, wire::Health::Up).ends_with("stop its daemon"));
+    }
 
     /// A node counts as removed if all its disks are retired. A node without disks, or with a serving disk, does not.
     #[test]
