@@ -425,9 +425,11 @@ class Restore(Way):
         before = moment()
         customer.put_all(NEW)
         customer.ctl("freeze TENANT")
-        self.restore(customer, before, "--remove-newer")
+        advice = re.search("end the freeze: clusterctl (.*)", self.restore(customer, before, "--remove-newer"))
         self.assertEqual((customer.keys(), customer.read("a")), (["a"], OLD))
         self.assertTrue(customer.is_frozen())
+        self.main.ctl(advice[1])
+        self.assertNotIn("thaw", self.restore(customer, before))
 
     def test_an_empty_selection_may_be_purged(self):
         customer = Customer(self.main, "selection")

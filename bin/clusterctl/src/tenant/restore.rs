@@ -587,6 +587,7 @@ async fn follow(
     waits: bool,
 ) -> anyhow::Result<wire::Task> {
     let (id, task) = (task.id, if waits { watch(session, admin, task.id).await? } else { task });
+    let is_frozen = waits && is_frozen(admin, &task.tenant).await;
     session.format.print(&BegunJson { plan, task: task::to_json(&task, None) }, || {
         if !waits {
             return format!("task {id} continues: clusterctl task show {id}");
@@ -594,9 +595,9 @@ async fn follow(
         let restore = task.restore.clone().unwrap_or_default();
         let mut lines = vec![format!("task {id} has restored {}", subject(&restore))];
         lines.extend(result_text(&task));
-        if restore.into.is_empty() {
+        if is_frozen && restore.into.is_empty() {
             lines.push(format!(
-                "when its data and credentials are safe, end a freeze: clusterctl tenant thaw {}",
+                "when its data and credentials are safe, end the freeze: clusterctl tenant thaw {}",
                 restore.tenant
             ));
         }
@@ -606,6 +607,12 @@ async fn follow(
         Recipient::new(session, &restore.tenant.parse()?).await?.check(restore, true).await?;
     }
     Ok(task)
+}
+
+/// The data is back, so a failure of this query must not fail the command. `health` names a freeze, too.
+async fn is_frozen(admin: &Admin<Host>, tenant: &str) -> bool {
+    let Ok(name) = tenant.parse::<TenantName>() else { return false };
+    admin.ledger(&name).await.is_ok_and(|status| status.ledger.is_some_and(|ledger| ledger.frozen.is_some()))
 }
 
 /// The reply of a restore that has a task. A task that ran already has no plan.
