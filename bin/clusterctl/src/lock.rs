@@ -7,7 +7,7 @@ use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, Failure, Timestamp, wire};
 use serde::Serialize;
 
-use crate::shared::arguments::parse_time;
+use crate::shared::arguments::{TypedPeriod, parse_time};
 use crate::shared::object_path::Path;
 use crate::shared::output::{size, table};
 use crate::shared::question::{ask, confirm_period, warn};
@@ -35,7 +35,7 @@ pub(crate) enum Command {
         until: Option<Timestamp>,
         /// The length of the retention from now, such as 30d.
         #[arg(long = "for", conflicts_with = "until")]
-        period: Option<Period>,
+        period: Option<TypedPeriod>,
         /// Also shorten a retention in GOVERNANCE mode, or change its mode.
         #[arg(long)]
         bypass: bool,
@@ -57,13 +57,13 @@ pub(crate) struct BucketSettings {
     mode: Option<Mode>,
     /// The length of the default retention, such as 30d.
     #[arg(long = "for", requires = "mode")]
-    period: Option<Period>,
+    period: Option<TypedPeriod>,
     /// Remove the default retention. Stored objects keep theirs.
     #[arg(long, conflicts_with = "mode")]
     no_default: bool,
     /// The longest retention that clients may set, such as 10y; 0s for that of the cluster.
     #[arg(long, value_name = "PERIOD")]
-    longest: Option<Period>,
+    longest: Option<TypedPeriod>,
     /// Do not ask.
     #[arg(long, short)]
     yes: bool,
@@ -110,7 +110,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
             }
             let now_ms = session.connect().await?.now().as_millis();
             let until_ms =
-                until.map(Timestamp::as_millis).or(period.map(|period| now_ms.saturating_add(period.0)));
+                until.map(Timestamp::as_millis).or(period.map(|typed| now_ms.saturating_add(typed.period.0)));
             let until_ms =
                 until_ms.filter(|ms| *ms > now_ms).context("a retention must end in the future")?;
             let retention = wire::Retention { mode: mode.to_wire(), until_ms };
@@ -159,16 +159,16 @@ async fn set(
 
 async fn set_bucket(session: &Session, settings: &BucketSettings) -> anyhow::Result<()> {
     let bucket = session.tenant().await?.bucket(settings.name.clone());
-    let default = settings.mode.zip(settings.period).map(|(mode, period)| wire::DefaultRetention {
+    let default = settings.mode.zip(settings.period).map(|(mode, typed)| wire::DefaultRetention {
         mode: mode.to_wire(),
-        period_ms: period.0,
+        period_ms: typed.period.0,
         is_in_years: false,
     });
     let set = wire::SetBucketLock {
         tenant: bucket.tenant().to_string(),
         bucket: bucket.name().to_string(),
         default_retention: default.or(settings.no_default.then(Default::default)),
-        longest_retention_ms: settings.longest.map(|period| period.0),
+        longest_retention_ms: settings.longest.map(|typed| typed.period.0),
         ..Default::default()
     };
     let before = bucket.settings().await?;
@@ -176,7 +176,7 @@ async fn set_bucket(session: &Session, settings: &BucketSettings) -> anyhow::Res
     let longest_ms = before.lock.map(|lock| lock.longest_retention_ms);
     for (what, before_ms, period) in [
         ("the default retention", default_ms, settings.period),
-        ("the longest retention", longest_ms, settings.longest.filter(|longest| longest.0 > 0)),
+        ("the longest retention", longest_ms, settings.longest.filter(|longest| longest.period.0 > 0)),
     ] {
         if let Some(period) = period {
             confirm_period(session, settings.yes, what, before_ms.map(Period), period)?;

@@ -9,6 +9,7 @@ use proto::{Timestamp, wire};
 use serde::Serialize;
 
 use crate::shared::approval;
+use crate::shared::arguments::TypedPeriod;
 use crate::shared::output::{count, note, size};
 use crate::shared::question::{confirm_period, warn};
 use crate::shared::session::Session;
@@ -39,7 +40,7 @@ enum Command {
     /// Set how long deleted objects can be restored. It applies to objects that are deleted already, too.
     Grace {
         /// For example 7d or 1month; m means minutes. With 0s, deletions are final.
-        period: Period,
+        period: TypedPeriod,
     },
     /// Choose what happens when deleted versions would fill the disks.
     FullDisks {
@@ -49,7 +50,7 @@ enum Command {
     /// Set the longest retention of buckets that have none of their own.
     LongestRetention {
         /// For example 400d or 10y.
-        period: Period,
+        period: TypedPeriod,
     },
     /// Let the time that was held back count for retentions. Compare the clocks with an independent source first.
     ReleaseTime,

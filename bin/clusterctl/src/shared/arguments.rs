@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use proto::time::Period;
 use proto::{ByteSize, InvalidInput, Timestamp};
 
 /// A time needs its zone: an hour's error would restore the wrong objects.
@@ -29,6 +30,23 @@ impl std::str::FromStr for Rate {
 
     fn from_str(text: &str) -> Result<Self, InvalidInput> {
         ByteSize::parse_rate(text).map(|rate| Self(rate.0))
+    }
+}
+
+/// A period that protects data, as it was typed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TypedPeriod {
+    pub(crate) period: Period,
+    /// The number in a period such as `6m`, which may be meant as months.
+    pub(crate) number_of_m: Option<u64>,
+}
+
+impl FromStr for TypedPeriod {
+    type Err = InvalidInput;
+
+    fn from_str(text: &str) -> Result<Self, InvalidInput> {
+        let number_of_m = text.trim().strip_suffix('m').and_then(|number| number.trim().parse().ok());
+        Ok(Self { period: text.parse()?, number_of_m })
     }
 }
 

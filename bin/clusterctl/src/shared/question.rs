@@ -3,8 +3,10 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use anyhow::bail;
+use proto::limits::DAY_MS;
 use proto::time::Period;
 
+use super::arguments::TypedPeriod;
 use super::output::{Format, note};
 use super::session::Session;
 
@@ -60,25 +62,26 @@ pub(crate) fn confirm_period(
     yes: bool,
     what: &str,
     before: Option<Period>,
-    period: Period,
+    typed: TypedPeriod,
 ) -> anyhow::Result<Period> {
-    period_warning(what, before, period)
+    period_warning(what, before, typed)
         .map_or(Ok(()), |warning| warn(session, yes, &warning))
-        .map(|()| period)
+        .map(|()| typed.period)
 }
 
-fn period_warning(what: &str, before: Option<Period>, period: Period) -> Option<String> {
-    const MINUTE_MS: u64 = 60_000;
+fn period_warning(what: &str, before: Option<Period>, typed: TypedPeriod) -> Option<String> {
+    let period = typed.period;
     // `120m` may be meant as ten years.
-    let is_short = period.0 < 24 * 60 * MINUTE_MS;
+    let is_short = period.0 < DAY_MS;
     let change = match before.filter(|before| before.0 > period.0) {
         Some(before) => format!("falls from {} to", before.in_words()),
         None if is_short => "will be only".to_owned(),
         None => return None,
     };
-    let hint = match period.0 / MINUTE_MS {
-        minutes @ 1.. if is_short && period.0.is_multiple_of(MINUTE_MS) => {
-            format!(" (the unit m means minutes; for months, write {minutes}months)")
+    let hint = match typed.number_of_m {
+        Some(number @ 1..) if is_short => {
+            let unit = if number == 1 { "month" } else { "months" };
+            format!(" (the unit m means minutes; for months, write {number}{unit})")
         }
         _ => String::new(),
     };
@@ -110,8 +113,11 @@ mod tests {
             period_warning("it", before.parse().ok(), period.parse().expect(period))
         };
         let hint = "(the unit m means minutes; for months, write";
-        assert_eq!(warning("3d", "1m"), Some(format!("it falls from 3 days to 1 minute {hint} 1months)")));
+        assert_eq!(warning("3d", "1m"), Some(format!("it falls from 3 days to 1 minute {hint} 1month)")));
         assert_eq!(warning("", "120m"), Some(format!("it will be only 2 hours {hint} 120months)")));
+        for typed in ["2h", "120min"] {
+            assert_eq!(warning("", typed).as_deref(), Some("it will be only 2 hours"));
+        }
         assert_eq!(warning("7d", "3j").as_deref(), Some("it falls from 7 days to 3 days"));
         assert_eq!(warning("", "0s").as_deref(), Some("it will be only 0 seconds"));
         assert_eq!([warning("3d", "1 mois"), warning("3d", "3d"), warning("", "1d")], [None, None, None]);

@@ -15,6 +15,7 @@ use proto::wire::{AcceptChanges, Follow, Lineage, Quantity, SitePhase};
 use proto::{ByteSize, ProfileName, TenantName};
 
 use crate::shared::approval;
+use crate::shared::arguments::TypedPeriod;
 use crate::shared::output::{count, note, size};
 use crate::shared::question::{ask, confirm_period};
 use crate::shared::session::Session;
@@ -27,7 +28,7 @@ pub(crate) struct Arguments {
     source: Option<PathBuf>,
     /// Keep each recovery point for this time after the next one is complete. Default: 30d.
     #[arg(long, value_name = "PERIOD")]
-    keep: Option<Period>,
+    keep: Option<TypedPeriod>,
     /// The erasure-code profile of all copies. Default: the only one.
     #[arg(long)]
     profile: Option<ProfileName>,

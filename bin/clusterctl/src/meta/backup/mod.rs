@@ -17,6 +17,7 @@ use proto::time::Period;
 use proto::{ErrorCode, wire};
 use serde::Serialize;
 
+use crate::shared::arguments::TypedPeriod;
 use crate::shared::output::{count, note, size, time};
 use crate::shared::question::confirm_period;
 use crate::shared::secret;
@@ -72,7 +73,7 @@ pub(crate) struct Backup {
     full_every: Period,
     /// Keep the backups that are needed to restore any state within this period, and remove the others.
     #[arg(long, value_name = "PERIOD", default_value = "7d")]
-    keep: Period,
+    keep: TypedPeriod,
     /// Do not ask.
     #[arg(long, short)]
     yes: bool,
@@ -128,7 +129,13 @@ struct KeyJson<'a> {
 }
 
 async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
-    confirm_period(session, arguments.yes, "the period for which backups are kept", None, arguments.keep)?;
+    let keep = confirm_period(
+        session,
+        arguments.yes,
+        "the period for which backups are kept",
+        None,
+        arguments.keep,
+    )?;
     let (began, key, cluster) = (Instant::now(), arguments.key.read()?, session.connect().await?);
     let digits =
         Name::digits(&cluster.id().ok_or_else(|| anyhow!("the cluster is not bootstrapped yet"))?.to_wire());
@@ -167,15 +174,14 @@ async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
     names.push(name.clone());
     let mut removed = 0;
     // The newest go first, so that an interrupted removal leaves whole chains.
-    for old in Name::unneeded(&names, arguments.keep).iter().rev() {
+    for old in Name::unneeded(&names, keep).iter().rev() {
         place
             .remove(old)
             .await
             .with_context(|| format!("the backup is stored, but {old} cannot be removed"))?;
         removed += 1;
     }
-    let oldest_index =
-        names.get(Name::unneeded(&names, arguments.keep).len()).map_or(0, |oldest| oldest.index);
+    let oldest_index = names.get(Name::unneeded(&names, keep).len()).map_or(0, |oldest| oldest.index);
     let place = if arguments.in_cluster {
         format!("bucket {}/{}", session.tenant().await?.name(), arguments.to.display())
     } else {
