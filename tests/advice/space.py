@@ -3,7 +3,7 @@
 import contextlib
 import itertools
 
-from harness import RACKS, TENANT, WithCluster, agree, setUpModule  # noqa: F401
+from harness import RACKS, TENANT, WithCluster, agree, eventually, finding, setUpModule  # noqa: F401
 
 LOW_LEVELS = ["near_full_percent=30", "backfill_full_percent=40", "full_percent=50"]
 
@@ -30,6 +30,20 @@ class FullDisks(WithCluster):
             advice.says("add disks")
             cluster.add_nodes(*RACKS)
             advice.type("rebalance")
+
+    def test_a_dead_node_does_not_fit_into_its_rack(self):
+        cluster = self.cluster
+        cluster.disks = 2
+        # Each rack has as many slots of a group as it may, so a slot cannot leave its rack.
+        cluster.build(*LOW_LEVELS, "out_after_ms=6000", "out_share_max_percent=50", racks=["north", "north", "east", "east"])
+        self.fill("DISK_NEAR_FULL")
+        cluster.kill("node-1")
+        eventually("the repair stands still", lambda: "stands still" in (finding(cluster, "NODE_SILENT") or {}).get("what", ""))
+        with cluster.problem("NODE_SILENT") as advice:
+            self.assertIn("finds no space", cluster.ctl(advice.command("node drain"), None))
+            advice.says("add disks to its rack")
+            cluster.add_nodes("north")
+            cluster.retry(advice.command("node rm") + " --yes")
 
     def test_objects_are_deleted_and_purged(self):
         cluster = self.cluster

@@ -184,6 +184,10 @@ fn nodes(status: &wire::GetStatusReply, list: &mut List) {
             );
         } else if keeps && health(node.health) != "up" {
             let text = format!("node {} in rack {} is {}", node.id, node.rack, health(node.health));
+            if is_repair_stalled(status, node.id) {
+                list.0.push(stalled_repair(node.id, &text));
+                continue;
+            }
             let empty = if awaited.contains(&node.id) {
                 format!("clusterctl node drain {}", node.id)
             } else {
@@ -195,6 +199,29 @@ fn nodes(status: &wire::GetStatusReply, list: &mut List) {
             );
             list.add("NODE_SILENT", Subject::Node(node.id), text, &next);
         }
+    }
+}
+
+/// Whether the cluster no longer waits for the node's disks, and yet moves none of their slots. Unreadable groups have their own
+/// problem.
+fn is_repair_stalled(status: &wire::GetStatusReply, node: u32) -> bool {
+    if status.slots_rebuilding > 0 || status.groups_unreadable > 0 {
+        return false;
+    }
+    let mut with_slots = served_disks(status).filter(|(disk, of)| disk.node == node && of.slots > 0);
+    with_slots.any(|(disk, _)| status.disks_out.contains(&disk.id))
+}
+
+/// The status does not say why no slot moves, but the plan of a drain does.
+fn stalled_repair(node: u32, state: &str) -> Problem {
+    Problem {
+        code: "NODE_SILENT",
+        subject: Subject::Node(node),
+        text: format!("{state}, and the repair of its slots is due, but stands still"),
+        next: format!(
+            "start it again; if it is lost permanently, probably no other disk can take its slots: clusterctl node drain {node} --dry-run; \
+             add disks to its rack, wait for the repair, then clusterctl node rm {node}"
+        ),
     }
 }
 
@@ -597,6 +624,21 @@ mod tests {
             "{}",
             problems[2].text
         );
+    }
+
+    /// Nobody is told to wait for a repair that finds no place.
+    #[test]
+    fn a_stalled_repair_is_named() {
+        let mut status = status();
+        status.nodes[0] = node(1, wire::Health::Down);
+        status.disks_out = vec![1];
+        let stalled = problems(&status).remove(0);
+        assert!(
+            stalled.text.ends_with("stands still") && stalled.next.contains("add disks to its rack"),
+            "{stalled:?}"
+        );
+        status.slots_rebuilding = 1;
+        assert!(problems(&status)[0].text.ends_with("is down"));
     }
 
     /// Only a failed disk must be replaced. Each other cause has its own next step.
