@@ -113,7 +113,8 @@ fn refusal(command: &str) -> Option<String> {
     if let Some((before, _)) = command.split_once("sealing-key rm {") {
         command = format!("{before}sealing-key rm 0123456789abcdef");
     }
-    // A quoted name is one argument.
+    // A quoted name is one argument, also at the end of the command.
+    command.push(' ');
     if let Some((name, _)) = command.split_once(" '").and_then(|(_, rest)| rest.split_once("' ")) {
         command = command.replace(name, &name.replace(' ', "-"));
     }
