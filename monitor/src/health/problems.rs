@@ -815,6 +815,7 @@ mod tests {
             codes.extend(notices.iter().map(|notice| notice.code));
         }
         let page = include_str!("../../../docs/health.md");
+        let (page, _) = page.split_once("## Alerts without a health code").expect("the last section");
         let documented: BTreeSet<&str> = page
             .lines()
             .filter_map(|line| line.strip_prefix("| `")?.split_once('`'))
