@@ -64,7 +64,7 @@ def fire_timers(machine):
 def renew_certificates(cluster, roles=("meta", "node")):
     """Gives the daemons of m2 certificates that have passed half of their time, and has them renew those."""
     m1, m2 = cluster.m1, cluster.m2
-    serve = Section("operators/protection/certificates.md", "Certificates").command("cadoled ca serve")
+    serve = Section("operators/protection/certificates.md", "Renew, revoke and limit certificates").command("cadoled ca serve")
     m1.run(f"systemd-run --unit authority --working-directory /etc/cadole {serve}")
     page = Section("operators/protection/certificates.md", "Renew a certificate")
     for role in roles:
