@@ -117,7 +117,11 @@ class Cluster:
 
     def restart(self, machine, role):
         number = self.machines.index(machine) + 1
-        self.m1.retry(adapted(Section("operators/routine/maintenance.md", "Stop a daemon").command("clusterctl can-stop"), {"node 3": f"{role} {number}"}))
+        self.m1.retry(
+            adapted(
+                Section("operators/routine/maintenance.md", "Stop a daemon").command("clusterctl can-stop"), {"node 3": f"{role} {number}"}
+            )
+        )
         machine.run(f"systemctl restart cadole-{role}")
 
     @contextlib.contextmanager
@@ -147,6 +151,8 @@ class Cluster:
 
     def access_key(self):
         """The values for the example of rclone."""
-        added = self.m1.run(Section("operators/set-up/install.md", "Store the first object").command("clusterctl --tenant dijon s3 key add"))
+        added = self.m1.run(
+            Section("operators/set-up/install.md", "Store the first object").command("clusterctl --tenant dijon s3 key add")
+        )
         found = re.search(r"AWS_ACCESS_KEY_ID=(\S+) AWS_SECRET_ACCESS_KEY=(\S+)", added)
         return {" KEY ": f" {found[1]} ", " SECRET ": f" {found[2]} "}
