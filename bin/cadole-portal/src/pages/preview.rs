@@ -11,7 +11,7 @@ use proto::wire::{
 use super::authors::Authors;
 use super::doubts::Doubts;
 use super::restore::{self, FIELDS};
-use super::{Page, buckets, overview, publishing, routine, settings};
+use super::{Page, buckets, overview, publishing, routine, settings, undo};
 use crate::failure::{Failure, explain};
 use crate::gateways::unexpected;
 use crate::language::{DAY_MS, Language, tr, zoned};
@@ -44,7 +44,7 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
         @if restore.into.is_empty() { (publications(page, &restore, &plan).await?) (earlier_moment(page, &restore).await?) }
         @if let Some((title, advice)) = obstacle { (notice(Tone::Bad, title, advice)) }
         (lasting_rules(page, &restore, &plan, &counts).await?)
-        (effects(page, &restore, &counts))
+        (effects(page, &restore, &doubts))
         (bucket_changes(l, &restore, &plan))
         (doubts.of_moment(&restore))
         @if needs_freeze {
@@ -213,7 +213,8 @@ pub(super) fn warnings(page: &Page<'_>, restore: &Restore, plan: &PlanRestoreRep
     }
 }
 
-pub(super) fn effects(page: &Page<'_>, restore: &Restore, counts: &RestoreCounts) -> Markup {
+pub(super) fn effects(page: &Page<'_>, restore: &Restore, doubts: &Doubts<'_>) -> Markup {
+    let counts = doubts.counts;
     let (l, as_of) = (page.language, zoned(restore.as_of_ms, &page.visit.portal.zone));
     let newer_label = match (restore.is_by_author(), restore.removes_newer) {
         (false, true) => l.pick("Newer files to delete", "Fichiers plus récents à supprimer"),
@@ -229,6 +230,12 @@ pub(super) fn effects(page: &Page<'_>, restore: &Restore, counts: &RestoreCounts
     let newer = html! {
         (l.number(counts.newer_keys))
         @for example in &counts.newer_examples { small { (name(&String::from_utf8_lossy(example))) } }
+        @if restore.is_by_author() && counts.newer_keys > 0 { (undo::choice_for_added(page, restore)) }
+    };
+    let removed_label = if restore.is_by_author() {
+        l.pick("Versions by these authors, to remove", "Versions écrites par ces auteurs, à retirer")
+    } else {
+        l.pick("Versions written after that moment, to remove", "Versions écrites après ce moment, à retirer")
     };
     let always = [
         (time_label, html! { (l.time(&as_of)) (as_of.strftime(" (UTC%:z)").to_string()) }),
@@ -241,7 +248,7 @@ pub(super) fn effects(page: &Page<'_>, restore: &Restore, counts: &RestoreCounts
     ];
     let further = [
         (l.pick("Older versions to restore", "Anciennes versions à restaurer"), counts.older_versions),
-        (l.pick("Newer versions to delete", "Versions plus récentes à supprimer"), counts.removed_versions),
+        (removed_label, counts.removed_versions),
         (l.pick("Files whose tags return", "Fichiers dont les étiquettes sont rétablies"), counts.tags),
         (
             l.pick(
@@ -260,9 +267,7 @@ pub(super) fn effects(page: &Page<'_>, restore: &Restore, counts: &RestoreCounts
     let further = further.into_iter().filter(|(_, count)| *count > 0);
     // The plan looks for suspicious losses only if it knows a suspect.
     let has_looked = restore.is_by_author() || !page.ledger.suspects.is_empty();
-    let left =
-        (l.pick("Suspicious losses left in place", "Pertes suspectes non annulées"), counts.losses_left);
-    let further = further.chain(has_looked.then_some(left));
+    let further = further.chain(has_looked.then_some(doubts.unexplained_losses()));
     facts(always.into_iter().chain(further.map(|(label, count)| (label, html! { (l.number(count)) }))))
 }
 

@@ -159,7 +159,7 @@ pub(super) async fn latest(page: &Page<'_>) -> Result<Markup, Failure> {
             @if restore.is_by_author() { small { (l.pick("Only the changes by:", "Seulement les modifications de :")) } }
             @for actor in &restore.authors { div { (authors.show_actor(page, Some(actor))) } }
         };
-        Some([subject, html! { (times[0]) }, html! { (times[1]) }, html! { (state(l, task)) (link_to_check(page, task, restore)) }])
+        Some([subject, html! { (times[0]) }, html! { (times[1]) }, html! { (state(l, task)) (added_files(l, task, restore)) (link_to_check(page, task, restore)) }])
     });
     Ok(html! {
         @if !restores.tasks.is_empty() {
@@ -227,6 +227,18 @@ fn link_to_check(page: &Page<'_>, task: &Task, restore: &Restore) -> Markup {
             (action(&url, page.language.pick("Check that the files are back", "Vérifier que les fichiers sont rétablis"), &page.time(task.created_ms)))
         }
     }
+}
+
+/// What has become of the files that did not exist at the time of the restore, such as a ransom note.
+fn added_files(l: Language, task: &Task, restore: &Restore) -> Markup {
+    let counts = task.restored.as_ref().and_then(|progress| progress.counts.as_ref());
+    let count = counts.map_or(0, |counts| counts.newer_keys);
+    let label = if restore.removes_newer {
+        l.pick("Added files deleted: ", "Fichiers ajoutés supprimés : ")
+    } else {
+        l.pick("Added files kept: ", "Fichiers ajoutés conservés : ")
+    };
+    html! { @if count > 0 { small { (label) (l.number(count)) } } }
 }
 
 fn state(l: Language, task: &Task) -> Markup {

@@ -106,6 +106,24 @@ pub(super) fn url_for_author(page: &Page<'_>, id: u64) -> String {
     url_of(page, &PortalUndo { authors: vec![id], ..advice })
 }
 
+/// The link to the same preview with the other choice for the files that the authors have added.
+pub(super) fn choice_for_added(page: &Page<'_>, restore: &Restore) -> Markup {
+    let l = page.language;
+    let other = Restore { removes_newer: !restore.removes_newer, ..restore.clone() };
+    let (label, advice) = if other.removes_newer {
+        l.pick(
+            ("Delete the added files, too", "A ransom note may be among them. Keep them if this key also made your backups."),
+            ("Supprimer aussi les fichiers ajoutés", "Une demande de rançon peut en faire partie. Gardez-les si cette clé servait aussi à vos sauvegardes."),
+        )
+    } else {
+        l.pick(
+            ("Keep the added files", "Keep them if this key also made your backups."),
+            ("Garder les fichiers ajoutés", "Gardez-les si cette clé servait aussi à vos sauvegardes."),
+        )
+    };
+    html! { div { a href=(url(page, &other)) { (label) } } small { (advice) } }
+}
+
 fn url_of(page: &Page<'_>, undo: &PortalUndo) -> String {
     link(&page.url(PATH), fields(undo).iter().map(|(name, value)| (name.as_str(), value.as_str())))
 }
@@ -211,7 +229,13 @@ async fn preview(
             (preview::lasting_rules(page, &restore, plan, &counts).await?)
             div.joined {
                 (facts([(l.pick("Authors", "Auteurs"), chosen)]))
-                (preview::effects(page, &restore, &counts))
+                (preview::effects(page, &restore, &doubts))
+            }
+            @if page.ledger.alarm.is_some() {
+                p { small { (l.pick(
+                    "The alarm may count more files: it counts each deletion and each overwrite, also those of the 24 hours before it.",
+                    "L’alerte peut compter plus de fichiers : elle compte chaque suppression et chaque remplacement, y compris ceux des 24 heures qui la précèdent.",
+                )) } }
             }
             (preview::bucket_changes(l, &restore, plan))
             (doubts.of_undo(&restore))
@@ -234,9 +258,10 @@ fn notes(page: &Page<'_>, undo: &PortalUndo) -> Markup {
     let l = page.language;
     html! {
         @if advice(page).is_some_and(|advice| advice.as_of_ms == undo.as_of_ms) {
-            (notice(Tone::Neutral, l.pick("The moment is a guess", "Le moment est une estimation"), l.pick(
-                "It precedes the first unusual loss that the alarm has seen. Compare it with the charts below, and with what you know.",
-                "Il précède la première perte inhabituelle que l’alerte a relevée. Comparez-le aux graphiques ci-dessous et à ce que vous savez.",
+            @let began = page.time(undo.as_of_ms + 1);
+            (notice(Tone::Neutral, &tr!(l, "We estimate that the attack began on {began}", "Nous estimons que l’attaque a commencé le {began}"), l.pick(
+                "That is the first unusual loss that the alarm has seen. Compare it with the charts below, and with what you know. To change it, open “Choose the authors and the moment” below this preview.",
+                "C’est la première perte inhabituelle que l’alerte a relevée. Comparez avec les graphiques ci-dessous et avec ce que vous savez. Pour changer cette heure, ouvrez « Choisir les auteurs et le moment », sous cet aperçu.",
             )))
         }
         @if undo.prepared_ms != 0 {
@@ -262,11 +287,11 @@ fn choice_form(page: &Page<'_>, undo: &PortalUndo, offered: &[&Author]) -> Marku
         .map(|format| moment.as_ref().map(|it| it.strftime(format).to_string()).unwrap_or_default());
     let added = l.pick(
         [
-            ("keep", "Keep them", "A stolen key’s own program may have added backups."),
+            ("keep", "Keep them", "Keep them if this key also made your backups."),
             ("remove", "Delete them", "This removes ransom notes and encrypted copies."),
         ],
         [
-            ("keep", "Les garder", "Le logiciel d’une clé volée a pu ajouter des sauvegardes."),
+            ("keep", "Les garder", "Gardez-les si cette clé servait aussi à vos sauvegardes."),
             ("remove", "Les supprimer", "Les demandes de rançon et les copies chiffrées disparaissent."),
         ],
     );
