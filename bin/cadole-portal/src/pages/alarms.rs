@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use proto::wire::{KeyNotice, LedgerStatus, MassDeletion, PortalProblem};
 
 use super::{Page, authors, keys, overview};
-use crate::failure::explain;
+use crate::failure::{Failure, explain};
 use crate::language::{DAY_MS, tr};
 use crate::view::elements::{Tone, name, notice};
 use crate::view::layout::sign_in_link;
@@ -37,24 +37,39 @@ pub(super) fn on_each_page(page: &Page<'_>) -> Markup {
 }
 
 /// All alarms, or the statement that there is none.
-pub(super) fn all(page: &Page<'_>) -> Markup {
+pub(super) async fn all(page: &Page<'_>) -> Result<Markup, Failure> {
     let l = page.language;
-    let keys = page.overview.key_notices.iter().map(|key| ending_key(page, key));
+    let keys = key_notices(page).await?;
+    let keys = keys.iter().map(|key| ending_key(page, key));
     let alarms: Vec<_> = [mass_deletion(page), refused_writes(page), full_quota(page), late_vault(page)]
         .into_iter()
         .flatten()
         .chain(page.overview.full_buckets.iter().map(|bucket| full_bucket(page, bucket)))
         .chain(keys)
         .collect();
-    html! {
+    Ok(html! {
         @if alarms.is_empty() && !page.is_frozen() {
             (notice(Tone::Good, l.pick("No alarm", "Aucune alerte"), l.pick(
-                "No mass deletion is reported, no quota is nearly used up, and no access key ends soon.",
-                "Aucune suppression massive n’est signalée, aucun quota n’est près d’être atteint et aucune clé n’expire bientôt.",
+                "No mass deletion is reported, no quota is nearly used up, and no access key needs replacing.",
+                "Aucune suppression massive n’est signalée, aucun quota n’est près d’être atteint et aucune clé n’est à remplacer.",
             )))
         }
         @for alarm in alarms { (alarm) }
+    })
+}
+
+/// The keys that are suspended, or whose end someone has to prepare for.
+async fn key_notices(page: &Page<'_>) -> Result<Vec<KeyNotice>, Failure> {
+    let mut notices = page.overview.key_notices.clone();
+    if notices.is_empty() {
+        return Ok(notices);
     }
+    for key in keys::read(page).await?.keys {
+        if key.suspended_ms == 0 && keys::is_for_one_fetch(&key) {
+            notices.retain(|notice| notice.id != key.id);
+        }
+    }
+    Ok(notices)
 }
 
 /// The alarm for lost files, with each suspect.

@@ -11,7 +11,7 @@ use proto::wire::{
 use super::{Page, authors, buckets, programs};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
-use crate::language::Language;
+use crate::language::{DAY_MS, Language};
 use crate::view::elements::{Tone, action, badge, copyable, facts, name, notice, table};
 use crate::view::form::NOT_CHOSEN;
 use crate::view::typed;
@@ -28,6 +28,9 @@ pub(super) async fn list(page: &Page<'_>) -> Outcome {
         ["Clé", "Droits", "Valable jusqu’au", "Dernière utilisation", "Actions"],
     );
     Ok(page.section(&html! {
+        @if keys.iter().any(|key| is_suspect(page, key)) {
+            (notice(Tone::Bad, l.pick("The alarm names an access key", "L’alerte désigne une clé d’accès"), removal_advice(l)))
+        }
         div.row {
             p { (l.pick(
                 "An access key is the password of a program. Give each program its own.",
@@ -39,6 +42,7 @@ pub(super) async fn list(page: &Page<'_>) -> Outcome {
             p.card.empty { (l.pick("There is no access key yet.", "Il n’y a pas encore de clé d’accès.")) }
         } @else {
             (table(l.pick("Access keys", "Clés d’accès"), columns, keys.iter().map(|key| row(page, key, &origins))))
+            p { (last_use_note(l)) }
         }
     }))
 }
@@ -162,7 +166,28 @@ pub(super) fn label<'a>(description: &'a str, id: &'a str) -> &'a str {
     if description.is_empty() { id } else { description }
 }
 
-async fn read(page: &Page<'_>) -> Result<PortalKeys, Failure> {
+/// Which keys to remove in an attack that has raised the alarm.
+pub(super) fn removal_advice(l: Language) -> &'static str {
+    l.pick(
+        "Remove the key that the alarm names, and those of the affected computers. If in doubt, remove them all.",
+        "Supprimez la clé que l’alerte désigne, et celles des ordinateurs touchés. Dans le doute, supprimez-les toutes.",
+    )
+}
+
+/// Whether the alarm names this key.
+pub(super) fn is_suspect(page: &Page<'_>, key: &AccessKey) -> bool {
+    page.ledger.alarms().iter().flat_map(|alarm| &alarm.actor).any(|actor| actor.access_key == key.id)
+}
+
+/// Whether the key was made to fetch files for one day. Its end stops no backup, so it needs no warning.
+pub(super) fn is_for_one_fetch(key: &AccessKey) -> bool {
+    let mut rights = key.grants.iter().flat_map(|grant| grant.rights());
+    let only_reads = rights.all(|right| matches!(right, Right::Read | Right::List));
+    let is_brief = key.expires_ms != 0 && key.expires_ms.saturating_sub(key.created_ms) < 2 * DAY_MS;
+    only_reads && is_brief
+}
+
+pub(super) async fn read(page: &Page<'_>) -> Result<PortalKeys, Failure> {
     match page.read(Call::Keys(PortalEmpty {})).await? {
         Answer::Keys(keys) => Ok(keys),
         _ => Err(unexpected()),
@@ -179,7 +204,8 @@ async fn chosen(page: &Page<'_>) -> Result<Markup, Failure> {
         .into_iter()
         .find(|key| key.id == page.entry("id"))
         .ok_or(PortalProblem::NotFound)?;
-    let used = (l.pick("Last use", "Dernière utilisation"), last_use(page, &key));
+    let used =
+        (l.pick("Last use", "Dernière utilisation"), html! { (last_use(page, &key)) (last_use_note(l)) });
     Ok(html! { (page.hidden("id")) (facts(summary(page, &key).into_iter().chain([used]))) })
 }
 
@@ -190,8 +216,8 @@ fn show_secret(page: &Page<'_>, answer: Answer, advice: &Markup) -> Outcome {
         (page.language, new.key.ok_or_else(unexpected)?, &page.visit.portal.config.s3_url);
     let content = html! {
         (notice(Tone::Warning, l.pick("Copy the secret now", "Copiez le secret maintenant"), l.pick(
-            "It is shown only once. Keep it in a password manager, and never send it by e-mail.",
-            "Il ne s’affiche qu’une fois. Conservez-le dans un gestionnaire de mots de passe et ne l’envoyez jamais par courriel.",
+            "It is shown only once. Keep it in a password manager, and never send it by e-mail. To copy a value, click in its field, then press Ctrl+A and Ctrl+C.",
+            "Il ne s’affiche qu’une fois. Conservez-le dans un gestionnaire de mots de passe et ne l’envoyez jamais par courriel. Pour copier une valeur, cliquez dans son champ, puis tapez Ctrl+A et Ctrl+C.",
         )))
         div.card {
             (advice)
@@ -258,7 +284,7 @@ fn days(page: &Page<'_>) -> Result<u32, Failure> {
 fn summary(page: &Page<'_>, key: &AccessKey) -> [(&'static str, Markup); 3] {
     let l = page.language;
     [
-        (l.pick("Key", "Clé"), title(key)),
+        (l.pick("Key", "Clé"), title(page, key)),
         (l.pick("Rights", "Droits"), rights(l, key)),
         (l.pick("Valid until", "Valable jusqu’au"), validity(page, key)),
     ]
@@ -267,7 +293,7 @@ fn summary(page: &Page<'_>, key: &AccessKey) -> [(&'static str, Markup); 3] {
 fn row(page: &Page<'_>, key: &AccessKey, origins: &[PortalKeyOrigin]) -> [Markup; 5] {
     let (l, label) = (page.language, label(&key.description, &key.id));
     let title = html! {
-        (title(key))
+        (title(page, key))
         @if let Some(origin) = origins.iter().find(|origin| origin.id == key.id) {
             small { (l.pick("Created by ", "Créée par ")) (name(&origin.created_by)) }
         }
@@ -282,15 +308,18 @@ fn row(page: &Page<'_>, key: &AccessKey, origins: &[PortalKeyOrigin]) -> [Markup
             (action(&page.url_with("keys/remove", "id", &key.id), l.pick("Remove", "Supprimer"), label))
             @if page.has_authors() {
                 @let id = Actor { access_key: key.id.clone(), ..Default::default() }.author_id();
-                (action(&authors::url(page, id), l.pick("Changes", "Modifications"), label))
+                (action(&authors::url(page, id), l.pick("See its activity", "Voir son activité"), label))
             }
         }
     };
     [title, rights(l, key), validity(page, key), last_use(page, key), actions]
 }
 
-fn title(key: &AccessKey) -> Markup {
-    html! { (name(&key.description)) small { code { (name(&key.id)) } } }
+fn title(page: &Page<'_>, key: &AccessKey) -> Markup {
+    html! {
+        (name(&key.description)) small { code { (name(&key.id)) } }
+        @if is_suspect(page, key) { (badge(Tone::Bad, page.language.pick("Named by the alarm", "Désignée par l’alerte"))) }
+    }
 }
 
 fn rights(l: Language, key: &AccessKey) -> Markup {
@@ -333,6 +362,14 @@ fn validity(page: &Page<'_>, key: &AccessKey) -> Markup {
             (badge(Tone::Warning, l.pick("Ends soon", "Expire bientôt")))
         }
     }
+}
+
+/// A gateway reports the use of a key every five minutes, so the time may lie before an attack that this key has just made.
+fn last_use_note(l: Language) -> Markup {
+    html! { small { (l.pick(
+        "The last use is recorded only every five minutes. So a time just before an attack does not clear a key.",
+        "La dernière utilisation n’est relevée que toutes les cinq minutes. Une heure antérieure de peu à une attaque ne met donc pas une clé hors de cause.",
+    )) } }
 }
 
 fn last_use(page: &Page<'_>, key: &AccessKey) -> Markup {

@@ -60,7 +60,7 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
         return Err(unexpected());
     };
     Ok(page.section(&html! {
-        (alarms::all(page))
+        (alarms::all(page).await?)
         (figures(page))
         @if page.restores_files() && page.has_self_service() { (files::search_form(page).await?) }
         (usage_over_time(page, &usage.days))
