@@ -110,12 +110,23 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
                 (l.pick("Versions checked", "Versions vérifiées"), html! { (l.number(found.versions)) }),
                 (l.pick("Unreadable", "Illisibles"), html! { (l.number(found.unreadable)) }),
             ]))
+            @if !check.is_key {
+                p { small { (l.pick(
+                    "The check also reads the files that needed no restore, so it may count more than the restore did.",
+                    "La vérification lit aussi les fichiers qui n’avaient pas à être restaurés. Elle peut donc en compter plus que la restauration.",
+                )) } }
+            }
             @if !found.examples.is_empty() {
                 ul { @for PortalPlace { bucket, key, .. } in &found.examples { li { (files::title(page, bucket, key)) } } }
             }
             @if let Some(next) = &next { a.button href=(next) { (l.pick("Go on", "Continuer")) } }
         }
-        a href=(page.url("files")) { (l.pick("Back to the search", "Retour à la recherche")) }
+        // Only the restores of the page "Emergency" bring older versions back.
+        @if check.only_current {
+            a href=(page.url("files")) { (l.pick("Back to the search", "Retour à la recherche")) }
+        } @else {
+            a href=(page.url("emergency")) { (l.pick("Back to the emergency steps", "Retour aux étapes d’urgence")) }
+        }
     };
     let mut response = page.respond(l.pick("Result of the restore", "Résultat de la restauration"), &content);
     // A step that names files waits until the person has read them.

@@ -5,7 +5,7 @@ use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
-use proto::wire::{Actor, PortalEmpty, PortalRestore, Restore, Task, TaskState};
+use proto::wire::{Actor, Ledger, MassDeletion, PortalEmpty, PortalRestore, Restore, Task, TaskState};
 
 use super::authors::Authors;
 use super::{Page, buckets, check, synchronising};
@@ -139,19 +139,40 @@ pub(super) fn requested(page: &Page<'_>) -> Result<PortalRestore, Failure> {
     Ok(PortalRestore { bucket, as_of_ms, removes_newer: mode == "remove", into, ..Default::default() })
 }
 
-/// The latest restores, if there are any.
-pub(super) async fn latest(page: &Page<'_>) -> Result<Markup, Failure> {
+/// The tasks of the latest restores.
+pub(super) async fn read(page: &Page<'_>) -> Result<Vec<Task>, Failure> {
+    match page.read(Call::Restores(PortalEmpty {})).await? {
+        Answer::Restores(restores) => Ok(restores.tasks),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Whether this task has finished during the present freeze, and has undone all that the alarm knows of.
+pub(super) fn has_undone_attack(task: &Task, ledger: &Ledger) -> bool {
+    let (Some(restore), Some(frozen)) = (&task.restore, &ledger.frozen) else { return false };
+    let has_succeeded = task.state() == TaskState::Done && task.reason.is_empty();
+    let has_whole_buckets = restore.into.is_empty() && restore.prefix.is_empty();
+    let covers_alarms = ledger.alarms().iter().all(|alarm| covers(restore, alarm));
+    has_succeeded && has_whole_buckets && covers_alarms && task.created_ms >= frozen.since_ms
+}
+
+fn covers(restore: &Restore, alarm: &MassDeletion) -> bool {
+    let has_bucket = restore.bucket.is_empty() || restore.bucket == alarm.bucket;
+    let has_author =
+        !restore.is_by_author() || alarm.actor.iter().any(|actor| restore.authors.contains(actor));
+    has_bucket && has_author && restore.as_of_ms < alarm.began_ms
+}
+
+/// The table of these restores, if there are any.
+pub(super) async fn latest(page: &Page<'_>, tasks: &[Task]) -> Result<Markup, Failure> {
     let l = page.language;
-    let Answer::Restores(restores) = page.read(Call::Restores(PortalEmpty {})).await? else {
-        return Err(unexpected());
-    };
-    let actors = restores.tasks.iter().flat_map(|task| &task.restore).flat_map(|restore| &restore.authors);
+    let actors = tasks.iter().flat_map(|task| &task.restore).flat_map(|restore| &restore.authors);
     let ids = Vec::from_iter(actors.map(Actor::author_id));
     let authors = Authors::read(page, ids).await?;
     let title = l.pick("Restores", "Restaurations");
     let columns =
         l.pick(["Bucket", "Back to", "Begun", "State"], ["Compartiment", "Retour au", "Lancée le", "État"]);
-    let rows = restores.tasks.iter().filter_map(|task| {
+    let rows = tasks.iter().filter_map(|task| {
         let restore = task.restore.as_ref()?;
         let times = [restore.as_of_ms, task.created_ms].map(|time_ms| page.time(time_ms));
         let subject = html! {
@@ -162,9 +183,9 @@ pub(super) async fn latest(page: &Page<'_>) -> Result<Markup, Failure> {
         Some([subject, html! { (times[0]) }, html! { (times[1]) }, html! { (state(l, task)) (added_files(l, task, restore)) (link_to_check(page, task, restore)) }])
     });
     Ok(html! {
-        @if !restores.tasks.is_empty() {
+        @if !tasks.is_empty() {
             div.row { h2 { (title) } a href=(page.url("emergency")) { (l.pick("Refresh", "Actualiser")) } }
-            @if restores.tasks.iter().any(|task| is_at_risk(task, page.is_frozen(), page.overview.now_ms)) {
+            @if tasks.iter().any(|task| is_at_risk(task, page.is_frozen(), page.overview.now_ms)) {
                 (synchronising::warning(l))
             }
             (table(title, columns, rows))
@@ -289,6 +310,37 @@ mod tests {
                 "{into:?} {ended_day} {is_frozen}"
             );
         }
+    }
+
+    /// The page calls the restore done only if it has the suspect, the bucket and the beginning of the alarm.
+    #[test]
+    fn only_a_whole_restore_undoes_an_attack() {
+        let key = |id: &str| Actor { access_key: id.to_owned(), ..Default::default() };
+        let alarm = MassDeletion {
+            actor: Some(key("thief")),
+            bucket: "a".into(),
+            began_ms: 50,
+            ..Default::default()
+        };
+        let mut ledger = Ledger { suspects: vec![alarm], ..Default::default() };
+        ledger.frozen.get_or_insert_default().since_ms = 60;
+        let whole = Restore { as_of_ms: 49, ..Default::default() };
+        let done = Task { state: TaskState::Done.into(), created_ms: 70, ..Default::default() };
+        for (restore, expected) in [
+            (whole.clone(), true),
+            (Restore { authors: vec![key("thief")], bucket: "a".into(), ..whole.clone() }, true),
+            (Restore { authors: vec![key("other")], ..whole.clone() }, false),
+            (Restore { bucket: "b".into(), ..whole.clone() }, false),
+            (Restore { prefix: "folder/".into(), ..whole.clone() }, false),
+            (Restore { into: "copy".into(), ..whole.clone() }, false),
+            (Restore { as_of_ms: 50, ..whole.clone() }, false),
+        ] {
+            let task = Task { restore: Some(restore), ..done.clone() };
+            assert_eq!(has_undone_attack(&task, &ledger), expected, "{task:?}");
+        }
+        let done = Task { restore: Some(whole), ..done };
+        assert!(!has_undone_attack(&Task { state: TaskState::Failed.into(), ..done.clone() }, &ledger));
+        assert!(!has_undone_attack(&Task { created_ms: 59, ..done }, &ledger));
     }
 
     /// Summer time counts, and an hour that is repeated or skipped never gives a later moment than the user may mean.

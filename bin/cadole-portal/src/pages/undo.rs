@@ -55,7 +55,15 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     let in_doubt = plan.iter().flat_map(|plan| &plan.files).map(|file| file.author);
     let authors = Authors::read(page, Vec::from_iter(in_doubt.chain(offered.iter().copied()))).await?;
     let offered = Vec::from_iter(offered.iter().filter_map(|id| authors.get(*id)));
+    let is_undone =
+        restore::read(page).await?.iter().any(|task| restore::has_undone_attack(task, &page.ledger));
     let content = html! {
+        @if is_undone {
+            (notice(Tone::Neutral, l.pick("A restore has already finished", "Une restauration est déjà terminée"), l.pick(
+                "This page shows what one more would change. The versions that the first one has replaced may appear here as losses.",
+                "Cette page montre ce qu’une restauration de plus changerait. Les versions que la première a remplacées peuvent y figurer comme des pertes.",
+            )))
+        }
         @if let Some(failure) = &refusal {
             (notice(Tone::Bad, l.pick("These choices are not possible", "Ces choix ne sont pas possibles"), detail(l, failure)))
         }
