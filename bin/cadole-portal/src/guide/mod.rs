@@ -35,7 +35,7 @@ macro_rules! chapter {
 
 const START: Chapter = chapter!("README.md", "Pour commencer");
 pub(crate) const FIRST_KEY: Chapter = chapter!("premiere-cle.md", "Compartiment et clé");
-const BACKUP: Chapter = chapter!("sauvegarde.md", "Sauvegarde");
+pub(crate) const BACKUP: Chapter = chapter!("sauvegarde.md", "Sauvegarde");
 pub(crate) const LOST_FILE: Chapter = chapter!("fichier-perdu.md", "Fichier perdu");
 pub(crate) const ATTACK: Chapter = chapter!("attaque.md", "Fiche d’urgence");
 const GDPR: Chapter = chapter!("rgpd.md", "RGPD");

@@ -94,7 +94,18 @@ pub(super) async fn preview(page: &Page<'_>) -> Outcome {
 fn plan(page: &Page<'_>, found: &FindDeletedReply, folder_bytes: usize) -> Markup {
     let l = page.language;
     if found.versions.is_empty() && found.next_key.is_empty() {
-        return html! { p.card.empty { (l.pick("This folder has no such file to restore.", "Ce dossier n’a aucun fichier de ce type à restaurer.")) } };
+        let text = if restore::has_moment(page) {
+            l.pick(
+                "This folder has no file to restore that was deleted or overwritten after that moment.",
+                "Ce dossier n’a aucun fichier à restaurer qui ait été supprimé ou écrasé après ce moment.",
+            )
+        } else {
+            l.pick(
+                "This folder has no deleted file to restore. For overwritten files, choose a moment above.",
+                "Ce dossier n’a aucun fichier supprimé à restaurer. Pour des fichiers écrasés, choisissez un moment ci-dessus.",
+            )
+        };
+        return html! { p.card.empty { (text) } };
     }
     let count = l.count(found.versions.len() as u64, "file", "fichier");
     let size = l.bytes(found.versions.iter().fold(0, |sum, version| version.size.saturating_add(sum)));

@@ -49,7 +49,7 @@ impl<'a> Settings<'a> {
             }
             details.card {
                 summary { "rclone" }
-                (copyable("rclone", l.pick("Add this to rclone.conf", "Ajoutez ceci à rclone.conf"), &self.rclone()))
+                (copyable("rclone", l.pick("Add this to rclone.conf (“rclone config file” shows where it is)", "Ajoutez ceci à rclone.conf (« rclone config file » indique où il se trouve)"), &self.rclone()))
                 (copyable("rclone-check", l.pick("Check the access", "Vérifiez l’accès"), &format!("rclone lsf {remote}")))
             }
             details.card { summary { "Veeam" } (self.veeam(l)) }

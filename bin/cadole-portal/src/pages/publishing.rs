@@ -70,8 +70,8 @@ pub(super) fn fields(page: &Page<'_>, bucket: &Bucket) -> Markup {
     html! {
         (state(page, bucket))
         (page.field("public", l.pick("Who may read", "Qui peut lire")).hint(l.pick(
-            "Saving replaces the public rules that a program has set.",
-            "L’enregistrement remplace les règles de publication créées par un logiciel.",
+            "When you choose Save, you replace the public rules that a program has set.",
+            "En cliquant sur Enregistrer, vous remplacez les règles de publication créées par un logiciel.",
         )).choices_with(present, &choices))
         @if !bucket.allows_public && bucket.objects > 0 {
             p { (l.pick(

@@ -7,6 +7,7 @@ use proto::wire::{Bucket, PortalSetRoutine, Routine};
 
 use super::Page;
 use crate::failure::Failure;
+use crate::guide;
 use crate::language::{Language, tr};
 use crate::web::response::Outcome;
 
@@ -25,8 +26,8 @@ pub(super) fn fields(page: &Page<'_>, bucket: &Bucket) -> Markup {
         ),
     );
     let age_hint = l.pick(
-        "For example 14 days. Such deletions raise no alarm; overwrites still do. Leave this empty if it deletes none.",
-        "Par exemple 14 jours. Ces suppressions ne déclenchent pas d’alerte, contrairement aux écrasements. Laissez vide s’il n’en supprime pas.",
+        "For example 14 days. Such deletions raise no alarm; overwrites still do. Leave this empty if it deletes none, and for restic, which needs its old files, too.",
+        "Par exemple 14 jours. Ces suppressions ne déclenchent pas d’alerte, contrairement aux écrasements. Laissez vide s’il n’en supprime pas, ainsi que pour restic, qui a aussi besoin de ses fichiers anciens.",
     );
     let alarms = l.pick(
         [
@@ -59,13 +60,13 @@ pub(super) fn fields(page: &Page<'_>, bucket: &Bucket) -> Markup {
     );
     let grace = l.duration(page.overview.grace_ms);
     html! {
-        p { (describe(l, bucket.routine)) }
+        p { (describe(l, bucket.routine)) " " (guide::BACKUP.link(page.visit)) }
         (age.optional().hint(age_hint).input("text", &days))
         (page.field("alarm", l.pick("Other losses raise the alarm", "Les autres pertes déclenchent l’alerte")).choices_with(present, &alarms))
         div.for-own-alarm { (share.optional().input("text", &percent)) }
         p { (tr!(l,
-            "An intruder can do the same as the program without an alarm. Those files then stay restorable for {grace}.",
-            "Un intrus peut faire la même chose que le logiciel sans déclencher d’alerte. Ces fichiers restent alors restaurables pendant {grace}.",
+            "An intruder, too, raises no alarm if he deletes only files of that age, or stays below the threshold. Those files then stay restorable for {grace}.",
+            "Un intrus non plus ne déclenche pas d’alerte s’il ne supprime que des fichiers de cet âge, ou s’il reste sous le seuil. Ces fichiers restent alors restaurables pendant {grace}.",
         )) }
     }
 }

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
+use proto::text::hex;
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
 use proto::wire::{
@@ -15,9 +16,12 @@ use super::files::{key, url};
 use super::{Page, buckets, check, publishing};
 use crate::gateways::unexpected;
 use crate::language::{tr, zoned};
-use crate::view::elements::{Tone, badge, facts, name, table};
+use crate::view::elements::{Tone, badge, facts, name, notice, table};
 use crate::view::form;
 use crate::web::response::Outcome;
+
+/// On the page of a copy that was just made, this field has the key of its file.
+const ORIGINAL: &str = "original";
 
 /// A row of the history.
 #[derive(Clone, Copy)]
@@ -77,6 +81,7 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
         [html! { (page.time(step.time_ms())) }, event(page, *step), authors.show(page, step.author()), action]
     });
     let content = html! {
+        @if page.visit.fields.has(ORIGINAL) { (copy_notice(page)?) }
         div.card {
             (facts([(l.pick("File", "Fichier"), name(&String::from_utf8_lossy(&key))), (l.pick("Bucket", "Compartiment"), name(&bucket.name))]))
             p {
@@ -86,8 +91,8 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
                 ))
                 @if page.has_authors() {
                     " " (l.pick(
-                        "To look at a version first, restore it as a copy: the copy appears beside the file, and replaces nothing.",
-                        "Pour consulter d’abord une version, restaurez-en une copie : elle apparaît à côté du fichier et ne remplace rien.",
+                        "So if in doubt, choose “Restore”. To keep two versions side by side, choose “Restore as a copy”.",
+                        "Dans le doute, choisissez donc « Restaurer ». Pour garder deux versions côte à côte, choisissez « Restaurer une copie ».",
                     ))
                 }
             }
@@ -138,14 +143,33 @@ pub(super) async fn copy(page: &Page<'_>) -> Outcome {
         return Err(unexpected());
     };
     let made = made.versions.first().ok_or_else(unexpected)?;
+    let history = url(page, "files/versions", page.entry("bucket"), &made.key);
+    let original = hex(&key(page, "key")?);
     let success = || {
         page.restored_at(
-        &url(page, "files/versions", page.entry("bucket"), &made.key),
-        "The copy has the name below. Open it with your usual program, and delete it there when you no longer need it.",
-        "La copie porte le nom ci-dessous. Ouvrez-la avec votre logiciel habituel, et supprimez-la quand elle ne vous sert plus.",
-    )
+            &format!("{history}&{ORIGINAL}={original}"),
+            "The copy is in the storage, under the name below.",
+            "La copie est dans le stockage, sous le nom ci-dessous.",
+        )
     };
     Ok(check::end(page, check::of_file(page.entry("bucket"), &made.key), success).await)
+}
+
+fn copy_notice(page: &Page<'_>) -> Result<Markup, PortalProblem> {
+    let l = page.language;
+    let original = url(page, "files/versions", page.entry("bucket"), &key(page, ORIGINAL)?);
+    let advice = html! {
+        (l.pick(
+            "To open the copy, fetch it with the program that sends your files, such as rclone. If it is the right version, you still have to choose “Restore” for the original. ",
+            "Pour ouvrir la copie, rapatriez-la avec le logiciel qui envoie vos fichiers, par exemple rclone. Si c’est la bonne version, il reste à cliquer sur « Restaurer » pour le fichier d’origine. ",
+        ))
+        a href=(original) { (l.pick("See the versions of the original", "Voir les versions du fichier d’origine")) }
+    };
+    Ok(notice(
+        Tone::Neutral,
+        l.pick("The original has not changed", "Le fichier d’origine n’a pas changé"),
+        advice,
+    ))
 }
 
 /// The version 0 would stand for a whole folder.
