@@ -64,7 +64,8 @@ class Secretary(Town):
             ((name, content),) = self.contents(bucket).items()
             self.assertRegex(name, r"^Conseil/Délibération 12 \(version of \d{4}-\d\d-\d\d \d\dh\d\d\)\.odt$")
             self.assertTrue(content == good and len(places) == 1)
-            self.assertIn(name, self.secretary.get(places.pop()).expect(text="Current version").text)
+            copy = self.secretary.get(places.pop()).expect(text="Current version").expect(text=name)
+            self.secretary.get(copy.expect(text="The original has not changed").link("files/versions?bucket")).expect(text=FILE)
             self.secretary.post("files/versions", **self.oldest(bucket)[1]).expect(303)
             self.assertTrue(self.contents(bucket) == {name: good, FILE: good})
             self.assertRegex(self.oldest(bucket)[0].text, "Saved +200 kB +Hélène d’Arc +Current version")
@@ -116,7 +117,7 @@ class Attack(Town):
         self.assertEqual(len({link for page in [changes, *further] for link in page.links if "files/versions" in link}), 111)
         self.assertNotIn("ransom", self.chief.get(alarm.link("history/author") + "&bucket=other").expect().text)
 
-        plan = self.assert_text_only(self.chief.get(alarm.link("emergency/undo"))).expect(text="The moment is a guess")
+        plan = self.assert_text_only(self.chief.get(alarm.link("emergency/undo"))).expect(text="We estimate that")
         self.assertRegex(
             plan.text, "Files to restore 108 .* Added files to delete 1 .* Suspicious losses left in place 0 .*edited since: 2"
         )
@@ -128,6 +129,42 @@ class Attack(Town):
 
         self.undo(self.chief.get(plan.link("edits=undo&bucket=files&key=31")).expect(text="Later edits by others are replaced"))
         self.assertEqual(self.contents(), {**expected, "1": "good"})
+
+    def test_the_steps_lead_to_the_end_of_an_attack_with_a_working_key(self):
+        self.put(self.thief, range(110), "good")
+        # Both people restore a file before the attack.
+        clerk = Visitor.invited(self.tenant, "administrator", "Dominique")
+        for person, name in [(self.chief, "a"), (clerk, "b")]:
+            self.put(self.honest, [name, name], "good")
+            history = person.get(f"files/versions?bucket=files&key={name.encode().hex()}")
+            person.post("files/versions", **history.fields, version=re.search(r'name="version" value="(\d+)', history.body)[1]).expect(303)
+        moment()
+        self.put(self.thief, [*range(110), "ransom"], "bad")
+        self.chief.post("emergency/freeze").expect(303)
+        done = lambda: re.findall(r'<h2>([^<]*)<span class="badge good">', self.chief.get("emergency").body)
+        self.assertEqual(done(), ["Stop the damage"])
+
+        keys = self.chief.get("keys").expect(text="Remove the key that the alarm names").expect(text="every five minutes")
+        (marked,) = re.findall(r'<code><bdi>(\w+)</bdi></code></small><span class="badge bad">Named by the alarm', keys.body)
+        self.assert_text_only(self.chief.get(f"keys/remove?id={marked}"))
+        self.chief.post("keys/remove", id=marked).expect(303)
+        self.assertEqual(done(), ["Stop the damage", "Remove the stolen keys"])
+
+        plan = self.chief.get("emergency/undo").expect(text="Added files that stay 1")
+        self.assertIn('"notice neutral"><strong>Versions that your own restores have replaced: 1', plan.body)
+        self.assertIn('"notice warning"><strong>Versions that other people’s restores have replaced: 1', plan.body)
+        self.assertRegex(plan.text, "includes those by +Dominique")
+        self.assertNotRegex(plan.text, "includes those by +Camille")
+        result = self.undo(self.chief.get(plan.link("added=remove")).expect(text="Added files to delete 1"))
+        self.assertRegex(result.text, "Added files deleted: +1")
+        self.assertNotIn("ransom", self.contents())
+        self.assertEqual(done(), ["Stop the damage", "Remove the stolen keys", "Restore the files"])
+        self.assertNotIn("Undo the suspicious changes", result.text)
+        self.chief.get(result.link("files/check")).expect(text="Back to the emergency steps")
+
+        # The cluster counts the versions that this restore has removed as losses, and names only the first of them.
+        again = self.chief.get("emergency/undo").expect(text="A restore has already finished")
+        self.assertNotIn("Suspicious losses that stay", again.expect(text="Losses whose author is not listed").text)
 
     def test_a_plan_names_the_losses_that_a_late_time_leaves(self):
         self.put(self.honest, range(130), "good")
@@ -143,11 +180,11 @@ class Attack(Town):
         choose = lambda **changes: self.chief.get(
             "emergency/undo?" + "&".join(f"{name}={value}" for name, value in {**advice, **changes}.items())
         )
-        self.assertEqual(choose().expect(text="is a guess").fields["since"], advice["since"])
+        self.assertEqual(choose().expect(text="We estimate that").fields["since"], advice["since"])
         choose(date="2026-02-30").expect(400, "valid date")
         self.chief.get("emergency/undo?chosen=yes&typed=yes").expect(400, "at least one author")
         plan = choose(**late).expect(text="Suspicious losses that stay: 60")
-        self.assertNotIn("is a guess", plan.text)
+        self.assertNotIn("We estimate that", plan.text)
         self.undo(self.chief.get(plan.link("emergency/undo?chosen")).expect(text="Suspicious losses left in place 0"))
         self.assertEqual(set(self.contents().values()), {"good"})
 
@@ -170,6 +207,7 @@ class Attack(Town):
         self.chief.post("buckets/routine", **{**form, "pruned": "0"}).expect(400, "such as 90 days")
         self.chief.post("buckets/routine", **form).expect(303)
         self.assertEqual(routine(), {"bucket": "files", "pruned_after_ms": 14 * 86_400_000, "alarm_percent": 50})
-        self.chief.get("buckets/settings?name=files").expect(text="files older than 14 days are deleted, alarm at 50%")
+        settings = self.chief.get("buckets/settings?name=files").expect(text="files older than 14 days are deleted, alarm at 50%")
+        self.assertIn("/guide/sauvegarde", settings.links)
         self.chief.post("buckets/routine", name="files", alarm="usual").expect(303)
         self.assertEqual(routine(), {"bucket": "files", "pruned_after_ms": None, "alarm_percent": None})

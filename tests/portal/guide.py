@@ -33,6 +33,12 @@ class Links(unittest.TestCase):
         secret = person.post("keys/new", description="backup", access="read", days=1).expect(text="Copy the secret")
         self.assertEqual(re.findall(r'href="/guide/[^>]*?( target="_blank")?>', secret.body), [' target="_blank"'] * 2)
 
+    def test_the_emergency_page_says_that_support_has_no_contact(self):
+        self.addCleanup(site().start_portal)
+        site().start_portal(support=None)
+        person = Visitor.invited(site().new_tenant(), "member", second_factor=False)
+        person.get("emergency").expect(text="Support has not entered its contact")
+
     def test_an_unknown_chapter_is_not_found(self):
         for path in ["/guide/none", "/guide/attaque.md", "/guide/attaque/", "/guides"]:
             Visitor().get(path).expect(404, "Not found")

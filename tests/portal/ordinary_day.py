@@ -150,6 +150,12 @@ class OrdinaryDay(unittest.TestCase):
         self.person.post("buckets/public", name="media", public="nobody").expect(303)
         reader.send("GET", f"{address}open%20data/").expect(403)
 
+    def test_only_a_key_that_reads_for_one_day_ends_without_a_warning(self):
+        self.program(access="read", days=1)
+        self.person.get("").expect(text="No alarm")
+        self.program(access="write", days=1)
+        self.assertEqual(self.person.get("").text.count("An access key ends on"), 1)
+
     def test_the_overview_tells_of_refused_writes(self):
         self.person.new_bucket()
         self.program().put_object(Bucket="files", Key="a", Body=bytes(100))

@@ -122,8 +122,8 @@ fn support_step(page: &Page<'_>) -> Markup {
 /// The portal does not know the affected computers, so the step counts as done when the keys of the alarm are gone.
 async fn keys_step(page: &Page<'_>) -> Result<Markup, Failure> {
     let l = page.language;
-    let mut suspects = page.ledger.alarms().iter().flat_map(|alarm| &alarm.actor);
-    let names_key = suspects.any(|actor| !actor.access_key.is_empty());
+    let names_key =
+        page.ledger.alarms().iter().flat_map(|alarm| &alarm.actor).any(|actor| !actor.access_key.is_empty());
     let is_done = names_key && !keys::read(page).await?.keys.iter().any(|key| keys::is_suspect(page, key));
     let advice = if is_done {
         l.pick(
