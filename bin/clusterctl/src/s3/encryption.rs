@@ -59,7 +59,7 @@ async fn require(session: &Session, Requirement { name, off, yes, .. }: Requirem
             admin.ledger(name).await?;
         }
         note(
-            "only S3 gateways and imports encrypt, so puts of the client library, `clusterctl object put`, `clusterctl bench` and backups with --in-cluster will be refused",
+            "clients that cannot encrypt will have their puts refused: client libraries up to 0.4.0, `clusterctl object put`, `clusterctl bench` and backups with --in-cluster",
         );
         ask(session, yes, &format!("require encryption for {subject}?"), "add --yes")?;
     }
