@@ -2,9 +2,10 @@
 
 import os
 import shutil
+import subprocess
 
 from cases import WithTenant, setUpModule  # noqa: F401
-from sites import FAILED, PROBLEM, TENANT, UNREADABLE, eventually
+from sites import DEADLINE_S, FAILED, PROBLEM, TENANT, UNREADABLE, eventually
 from tenant import Tenant, error_of
 
 RESTORE = "vault restore share --from vault.toml --yes"
@@ -65,6 +66,14 @@ class LostDisks(WithShare):
             disk.mkdir()
         main.start_daemons("node-1")
         eventually("puts succeed", lambda: not error_of(self.at_main.put, bucket="share", key="later", body=body))
+        # The plan has nothing to change, and yet an operator is asked.
+        keyboard, terminal = os.openpty()
+        os.write(keyboard, b"n\n")
+        line = main.within("clusterctl --config alice.toml vault restore share --from vault.toml").split()
+        declined = subprocess.run(
+            line, stdin=terminal, capture_output=True, text=True, timeout=DEADLINE_S, cwd=main.dir, env={"PATH": main.path}
+        )
+        self.assertRegex(declined.stderr, r"cannot be read\? \[y/N\] .*nothing was changed")
         # The vault lacks `uncopied`, so that object stays unreadable.
         done = main.json(f"--timeout 3 {RESTORE}", UNREADABLE)
         self.assertEqual([done["objects"], done["unreadable"], done["equal"]], [1, 1, 1])

@@ -23,7 +23,7 @@ use crate::shared::bucket_settings::{applied_settings, differences, refuse_later
 use crate::shared::outcome::{self, CheckJson};
 use crate::shared::output::{count, exact_time, labelled, note, size};
 use crate::shared::progress;
-use crate::shared::question::ask;
+use crate::shared::question::{ask, is_script};
 use crate::shared::session::Session;
 
 #[derive(Debug, clap::Args)]
@@ -153,8 +153,14 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     if plan.restored.versions + plan.relocked > 0 || bucket.is_none() || keys.adds_any() {
         refusal.take().map_or(Ok(()), Err)?;
         ask(session, arguments.yes, "restore?", "add --yes")?;
-    } else if !arguments.trust_equal && (!arguments.yes || refusal.is_some()) {
-        restore.unreadable = Unreadable::Report;
+    } else if !arguments.trust_equal {
+        // Only the objects that turn out to be unreadable can change. A script without --yes gets a report of them.
+        let is_unconfirmed_script = !arguments.yes && is_script(session);
+        if is_unconfirmed_script || refusal.is_some() {
+            restore.unreadable = Unreadable::Report;
+        } else {
+            ask(session, arguments.yes, "restore the objects that cannot be read?", "add --yes")?;
+        }
     }
     keys.add(session, &restore.target, &restore.into.tenant).await?;
     if bucket.is_none() {
