@@ -14,7 +14,7 @@ impl<E: Env> Guide<E> {
             plan.push("write the lost shards of the unreadable ones again, from the vault".to_owned());
         }
         Next::Step(Step {
-            finding: "only a read shows that the data is there".to_owned(),
+            finding: "the data has not been read back yet".to_owned(),
             plan,
             work: Work::Check,
         })

@@ -34,7 +34,7 @@ impl<E: Env> Guide<E> {
             None => "the shards do not tell who wrote them: after an attack without an alarm, stop here, and add --until TIME".to_owned(),
         };
         let plan = vec![
-            "the puts of more than 4 KiB that no backup and no vault has return, with new ids, and without their locks, tags and metadata".to_owned(),
+            "objects above 4 KiB that exist only on the disks are brought back, with new ids, and without their locks, tags and metadata".to_owned(),
             selection,
             "they get the default retention of their bucket, which nobody can undo in COMPLIANCE mode".to_owned(),
             "a scrub repairs the slots that have moved since the backup".to_owned(),

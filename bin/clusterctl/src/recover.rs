@@ -22,6 +22,10 @@ use crate::shared::question::ask;
 use crate::shared::session::Session;
 use crate::vault::{Bandwidth, RETRY, connect_reader};
 
+/// A backup program keeps its indexes in small objects. So its backup may be unusable although the account counts no loss.
+const UNCOUNTED: &str = "the column \"lost\" leaves out the lost changes, which cannot be counted: they include all objects of up \
+                         to 4 KiB. Tell the tenants to repeat their backups since then";
+
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Exit status: 0 all data of the backup, the vault and the disks is back and readable; 6 the next step is yours; \
@@ -233,13 +237,14 @@ fn account_text(account: &Account) -> String {
             lines.extend(texts.iter().map(|text| labelled(label, &printable(&format!("{name}: {text}")))));
         }
     }
+    if account.tenants.values().any(|tenant| tenant.complete_until_ms.is_some()) {
+        lines.push(labelled("warning", UNCOUNTED));
+    }
     lines.extend(account.advice.iter().map(|text| labelled("next", text)));
     lines.push(labelled(
         "verdict",
         match account.verdict() {
-            Verdict::Back => {
-                "all data that the cluster, its vault and its disks had is there, and can be read"
-            }
+            Verdict::Back => "all data that could be recovered is there, and can be read",
             Verdict::InDoubt | Verdict::NothingFound => {
                 "the data can be read, but somebody has to look at the doubts above"
             }
@@ -306,4 +311,19 @@ struct TenantJson<'a> {
     frozen: bool,
     losses: &'a [String],
     doubts: &'a [String],
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An account without counted losses does not hide that changes are lost.
+    #[test]
+    fn lost_changes_have_a_warning() {
+        let mut account = Account::default();
+        account.tenants.insert("dijon".to_owned(), TenantAccount::default());
+        assert!(!account_text(&account).contains("4 KiB"));
+        account.tenants.entry("dijon".to_owned()).or_default().complete_until_ms = Some(1);
+        assert!(account_text(&account).contains("repeat their backups"));
+    }
 }
