@@ -82,7 +82,13 @@ fn purges_held(status: &wire::GetStatusReply) -> Option<Problem> {
         Timestamp::from_millis(restoration.state_ms),
         Timestamp::from_millis(restoration.orphans_kept_until_ms)
     );
-    is_held.then(|| of_cluster("PURGES_HELD", text, "before that time: clusterctl meta salvage"))
+    is_held.then(|| {
+        of_cluster(
+            "PURGES_HELD",
+            text,
+            "unless you have recovered the later puts already, before that time: clusterctl meta salvage",
+        )
+    })
 }
 
 fn undecided(status: &wire::GetStatusReply) -> Option<Problem> {

@@ -132,7 +132,7 @@ fn members(status: &wire::GetStatusReply, list: &mut List) {
                 "META_SILENT",
                 Subject::Meta(id),
                 text,
-                "start it again; if it runs, its log says why the leader cannot reach it",
+                "start it again, or replace it under a new id if it has lost its data; if it runs, its log says what is wrong",
             );
         }
     }

@@ -152,8 +152,10 @@ impl Session {
         let cluster = connected.map_err(|error| match error {
             error @ client::Error::Unavailable(_) => {
                 let seconds = self.timeout.as_secs();
-                let text =
-                    format!("none of {asked} answered within {seconds} s: are they running, and reachable?");
+                let text = format!(
+                    "none of {asked} answered within {seconds} s: are they running, and reachable? If they have lost their data, \
+                     `clusterctl recover` names the ways back"
+                );
                 anyhow::Error::new(error).context(text)
             }
             error => error.into(),

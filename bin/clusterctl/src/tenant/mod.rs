@@ -133,7 +133,8 @@ async fn create_tenant(session: &Session, name: &TenantName) -> anyhow::Result<(
     }
     session.format.print(&tenant_json(&tenant), || {
         format!(
-            "tenant {name} is ready; its services need a certificate: cadoled ca issue --role tenant --id {name}"
+            "tenant {name} is ready; its services need a certificate: cadoled ca issue --role tenant --id {name}\n\
+             its S3 programs need an access key instead: clusterctl --tenant {name} s3 key add"
         )
     });
     Ok(())

@@ -66,8 +66,8 @@ fn rack_reserve(
     let fewest = domains_needed(profile);
     if profile.failure_domain() >= FailureDomain::Rack && racks > fewest {
         text += &language.pick(
-            format!(" With {fewest} racks that repair is impossible, which is why they need fewer disks than {racks}."),
-            format!(" Avec {fewest} baies, cette réparation est impossible\u{a0}: c’est pourquoi elles demandent moins de disques que {racks}."),
+            format!(" A cluster with only {fewest} racks would need fewer disks, but could not rebuild a lost rack."),
+            format!(" Avec seulement {fewest} baies, il faudrait moins de disques, mais une baie perdue ne pourrait pas être reconstruite."),
         );
     }
     Some(text)
