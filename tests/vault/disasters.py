@@ -118,7 +118,7 @@ class LostMetadata(Towns):
         dijon.add("bucket-2", "suspect", suspect)
         self.check(main)
 
-        self.assertRegex(main.ctl(RECOVER), "(?s)add --until TIME.*vault accept --source.*can be read")
+        self.assertRegex(main.ctl(RECOVER), "(?s)vault accept --source.*can be read.*add --until TIME")
         self.check(main)
         second.pull(FAILED)
         second.with_approval("vault accept --source")
