@@ -93,7 +93,7 @@ fn the_attack_sheet_has_the_contacts() {
 /// The portal serves each file of `docs/fr`.
 #[test]
 fn no_page_is_left_out() {
-    let folder = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/fr")).unwrap();
+    let folder = fs::read_dir("../../docs/fr").unwrap();
     let files = BTreeSet::from_iter(folder.map(|entry| entry.unwrap().file_name().into_string().unwrap()));
     assert_eq!(files, BTreeSet::from(CHAPTERS.map(|chapter| chapter.file.to_owned())));
 }
@@ -124,7 +124,7 @@ fn each_link_resolves() {
 #[test]
 fn each_quoted_label_is_in_the_portal() {
     let plain = |text: &str| Vec::from_iter(text.replace("\\u{a0}", " ").split_whitespace()).join(" ");
-    let code = plain(&code_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src")));
+    let code = plain(&code_in(Path::new("src")));
     let mut missing = Vec::new();
     for chapter in CHAPTERS {
         let labels = between(chapter.markdown, "«", "»");

@@ -35,7 +35,8 @@ const GATEWAY_INVITATION: &str = "b+gateway/s3-b,a:7001,000000000000000000000000
                                   00000000000000000000000000000000";
 const TIME: &str = "2026-12-24T17:00:00Z";
 /// Placeholders in messages and pages, each with a valid value.
-const PLACEHOLDERS: [(&str, &str); 27] = [
+const PLACEHOLDERS: [(&str, &str); 28] = [
+    ("NUMBER:HASH", "37:c5d2a88fd265e0a9efe504f8016324b579785417a98aa85f5542d404429a68a4"),
     ("AGE", "14d"),
     ("PERIOD", "14d"),
     ("ROLE", "member"),
