@@ -131,11 +131,13 @@ class Attack(Town):
         self.assertEqual(self.contents(), {**expected, "1": "good"})
 
     def test_the_steps_lead_to_the_end_of_an_attack_with_a_working_key(self):
-        self.put(self.thief, range(110), "good")
+        self.put(self.honest, range(110), "good")
+        self.put(self.thief, ["backup"], "good")
         # Both people restore a file before the attack.
         clerk = Visitor.invited(self.tenant, "administrator", "Dominique")
         for person, name in [(self.chief, "a"), (clerk, "b")]:
-            self.put(self.honest, [name, name], "good")
+            self.put(self.honest, [name], "good")
+            self.put(self.honest, [name], "mistake")
             history = person.get(f"files/versions?bucket=files&key={name.encode().hex()}")
             person.post("files/versions", **history.fields, version=re.search(r'name="version" value="(\d+)', history.body)[1]).expect(303)
         moment()
