@@ -156,7 +156,7 @@ fn restored_step(page: &Page<'_>) -> Markup {
     let path = if page.ledger.advised_undo().is_some() { "emergency/undo" } else { "emergency/restore" };
     html! {
         p { (l.pick(
-            "The restore has finished. The table above has its result, and the link that checks the files. Only support can close an alarm. ",
+            "The restore has finished. The table above has its result, and the link that checks the files. Only support can close an alarm.",
             "La restauration est terminée. Le tableau ci-dessus en donne le résultat, et le lien qui vérifie les fichiers. Seule l’assistance peut clore une alerte.",
         )) }
         @if page.administers() {
