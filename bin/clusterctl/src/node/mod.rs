@@ -211,18 +211,19 @@ async fn remove_node(session: &Session, node: NodeId, yes: bool) -> anyhow::Resu
         ask(session, yes, &question, &format!("to retire them: clusterctl node rm {node} --yes"))?;
     }
     admin.forget_node(node).await?;
-    session.format.print(&RemovedJson { node: node.0, removed: true }, || removal.to_text(node));
+    let reply = RemovedJson { node: node.0, removed: true, still_answers: removal == Removal::StillUp };
+    session.format.print(&reply, || removal.to_text(node));
     Ok(())
 }
 
-/// What the removal of a node does. A disk that has moved to another node belongs to that one, and stays in service.
-#[derive(Clone, Copy, Debug)]
+/// The effect of a node's removal. A disk that has moved to another node belongs to that node, and stays in service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Removal {
-    /// It retires this number of disks.
+    /// The removal retires this number of disks.
     Retires(u64),
-    /// The disks have moved, or are retired already.
+    /// The node's disks have moved, or are retired already.
     NoDisks,
-    /// The node has no disks either, but it counts as long as it answers.
+    /// The node has no disks either, but its daemon runs. The status counts such a node until the daemon stops.
     StillUp,
 }
 
@@ -244,11 +245,11 @@ impl Removal {
                 format!("node {node} is removed: its disks are retired, and their ids are never used again")
             }
             Self::NoDisks => format!(
-                "node {node} is removed: it had no disk left to retire. Disks that have moved to another node stay in service"
+                "node {node} is removed, and had no disk left to retire. Disks that have moved to another node stay in service"
             ),
-            Self::StillUp => {
-                format!("node {node} has no disk left to retire, but it still answers: stop its daemon")
-            }
+            Self::StillUp => format!(
+                "node {node} is removed, and had no disk left to retire. The status counts the node until you stop its daemon"
+            ),
         }
     }
 }
@@ -258,6 +259,8 @@ impl Removal {
 struct RemovedJson {
     node: u32,
     removed: bool,
+    /// True if the daemon of a node without disks runs, so that the status still counts the node.
+    still_answers: bool,
 }
 
 #[cfg(test)]
