@@ -1,6 +1,10 @@
-"""Operators follow docs/operators/emergencies/data-is-gone.md, and type only `clusterctl recover`. tests/tests/clusters/vault.rs runs each class."""
+"""Operators follow docs/operators/emergencies/data-is-gone.md, and type only `clusterctl recover`.
+
+tests/tests/clusters/vault.rs runs each class.
+"""
 
 import os
+import re
 import shutil
 from time import sleep
 
@@ -100,7 +104,8 @@ class LostMetadata(Towns):
         main.kill("meta-1", "s3-1")
         shutil.rmtree(main.dir / "meta-1/data")
 
-        self.assertIn("--backups DIR", main.ctl("--timeout 2 recover", NEEDS_APPROVAL))
+        advised = re.search("`clusterctl (.*)` names the ways back", main.ctl("--timeout 2 tenant ls", None))[1]
+        self.assertIn("--backups DIR", main.ctl(f"--timeout 2 {advised}", NEEDS_APPROVAL))
         self.let_main_read_the_vault()
         restored = main.ctl(f"--timeout 2 recover --backups {BACKUP} --server meta-1/meta.toml --yes", NEEDS_APPROVAL)
         self.assertIn("clusterctl recover", restored)
@@ -127,6 +132,34 @@ class LostMetadata(Towns):
         # The vault has now confirmed the unchanged points. That does not make the lost changes fewer.
         for first, again in zip(account["tenants"], main.json(RECOVER)["tenants"], strict=True):
             self.assertLessEqual(again["complete_until_ms"], first["complete_until_ms"])
+
+    def test_an_attack_that_the_vault_has_copied_is_undone_by_the_advice(self):
+        main, second = self.main, self.second
+        record = self.move_in(TENANT)
+        fill(record, range(1, 3))
+        self.copy_and_spare(TENANT)
+        (main.dir / "backups").mkdir()
+        main.ctl("meta backup-key backup.key")
+        main.ctl(f"meta backup {BACKUP}")
+        work(record)
+        second.pull()
+        attack = moment()
+        # Two files are too few for an alarm.
+        for bucket in record.settings:
+            record.tenant.put(bucket, "edited", os.urandom(7000))
+        second.pull()
+        main.kill("meta-1", "s3-1")
+        shutil.rmtree(main.dir / "meta-1/data")
+
+        self.let_main_read_the_vault()
+        main.ctl(f"--timeout 2 recover --backups {BACKUP} --server meta-1/meta.toml --yes", NEEDS_APPROVAL)
+        main.restart()
+        account = main.json(f"{RECOVER} --until {attack}", IN_DOUBT)
+        self.assertRegex(account["warnings"][0], "make new backups")
+        [advised] = re.findall("was attacked: clusterctl (.*)", "\n".join(account["tenants"][0]["doubts"]))
+        main.ctl(f"{advised.replace('FILE', 'vault.toml')} --yes")
+        main.start_gateway(self.sealing_key)
+        self.check(main)
 
     def test_a_rebuilt_site_with_another_sealing_key_gets_everything(self):
         main = self.main

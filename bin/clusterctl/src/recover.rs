@@ -23,8 +23,8 @@ use crate::shared::session::Session;
 use crate::vault::{Bandwidth, RETRY, connect_reader};
 
 /// A backup program keeps its indexes in small objects. So its backup may be unusable although the account counts no loss.
-const UNCOUNTED: &str = "the column \"lost\" leaves out the lost changes, which cannot be counted: they include all objects of up \
-                         to 4 KiB. Tell the tenants to repeat their backups since then";
+const UNCOUNTED: &str = "objects of up to 4 KiB from after the last copy are lost, and cannot be counted. Backup programs need \
+                         such objects, so tell the tenants to make new backups";
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -237,8 +237,8 @@ fn account_text(account: &Account) -> String {
             lines.extend(texts.iter().map(|text| labelled(label, &printable(&format!("{name}: {text}")))));
         }
     }
-    if account.tenants.values().any(|tenant| tenant.complete_until_ms.is_some()) {
-        lines.push(labelled("warning", UNCOUNTED));
+    for warning in warnings(account) {
+        lines.push(labelled("warning", warning));
     }
     lines.extend(account.advice.iter().map(|text| labelled("next", text)));
     lines.push(labelled(
@@ -256,12 +256,18 @@ fn account_text(account: &Account) -> String {
     lines.join("\n")
 }
 
+fn warnings(account: &Account) -> &'static [&'static str] {
+    let has_lost_changes = account.tenants.values().any(|tenant| tenant.complete_until_ms.is_some());
+    if has_lost_changes { &[UNCOUNTED] } else { &[] }
+}
+
 fn to_json(account: &Account) -> AccountJson<'_> {
     AccountJson {
         verdict: outcome::name(account.verdict()),
         tenants: account.tenants.iter().map(|(name, tenant)| tenant_json(name, tenant)).collect(),
         losses: &account.site.losses,
         doubts: &account.site.doubts,
+        warnings: warnings(account),
         next: &account.advice,
     }
 }
@@ -295,6 +301,7 @@ struct AccountJson<'a> {
     tenants: Vec<TenantJson<'a>>,
     losses: &'a [String],
     doubts: &'a [String],
+    warnings: &'a [&'a str],
     next: &'a [String],
 }
 
@@ -323,7 +330,9 @@ mod tests {
         let mut account = Account::default();
         account.tenants.insert("dijon".to_owned(), TenantAccount::default());
         assert!(!account_text(&account).contains("4 KiB"));
+        assert!(to_json(&account).warnings.is_empty());
         account.tenants.entry("dijon".to_owned()).or_default().complete_until_ms = Some(1);
-        assert!(account_text(&account).contains("repeat their backups"));
+        assert!(account_text(&account).contains("make new backups"));
+        assert_eq!(to_json(&account).warnings, [UNCOUNTED]);
     }
 }
