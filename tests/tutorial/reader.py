@@ -1,7 +1,8 @@
-"""Types the commands of the tutorial into one shell, and compares their outputs with the page. `page.py` has the rules."""
+"""Types the commands of a page into one shell, and compares their outputs with the page. `page.py` has the rules."""
 
 import os
 import pathlib
+import re
 import subprocess
 import sys
 import tempfile
@@ -15,29 +16,48 @@ sys.path.append(str(pathlib.Path(__file__).parents[1]))
 from processes import Processes
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
-PAGE = "docs/tutorial.md"
 
 
-class Tutorial(unittest.TestCase):
-    def test_each_command_prints_what_the_page_shows(self):
+class Pages(unittest.TestCase):
+    def setUp(self):
         # The daemons of a failed test end with the namespace, and the S3 client cannot leave it.
         self.assertEqual(os.getpid(), 1, "run the test under `unshare --mount --net --pid --fork --mount-proc`")
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-        home = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)))
-        self.addCleanup(Processes(home).check_logs)
-        shell = Shell(home)
-        self.addCleanup(shell.close)
+        self.home = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)))
+        self.addCleanup(Processes(self.home).check_logs)
+        self.shell = Shell(self.home)
+        self.addCleanup(self.shell.close)
 
-        steps = steps_of((REPOSITORY / PAGE).read_text())
-        self.assertGreater(len(steps), 30)
-        notes = Notes(PAGE)
-        for step in steps:
-            command = notes.command_of(step)
-            print(f"{time.strftime('%T')} $ {command}", flush=True)
-            output = shell.type(command)
-            print(output, end="")
-            notes.compare(step, output)
-        self.assertEqual(list(home.iterdir()), [], "the last step removes all files")
+    def type(self, command):
+        print(f"{time.strftime('%T')} $ {command}", flush=True)
+        output = self.shell.type(command)
+        print(output, end="")
+        return output
+
+    def follow(self, page):
+        """Returns the output of each command."""
+        notes = Notes(page)
+        outputs = []
+        for step in steps_of((REPOSITORY / page).read_text()):
+            outputs.append(self.type(notes.command_of(step)))
+            notes.compare(step, outputs[-1])
+        return outputs
+
+    def test_the_tutorial(self):
+        self.assertGreater(len(self.follow("docs/tutorial.md")), 30)
+        self.assertEqual(list(self.home.iterdir()), [], "the last step removes all files")
+
+    def test_a_new_tenant_stores_a_file(self):
+        self.type("cadoled dev --background --metas 1 --nodes-per-rack 1 --disk-size 512MiB")
+        self.addCleanup(self.type, "cadoled dev stop")
+        self.type('export CADOLE_CONFIG="$PWD/.cadole/dev/clusterctl.toml" RCLONE_CONFIG=/dev/null; . .cadole/dev/s3-1/env')
+        outputs = self.follow("docs/operators/routine/add-a-tenant.md")
+        advised = re.search("access key instead: (.*)", outputs[0])[1].replace("BUCKET", "backups")
+        for added in ["".join(outputs), self.type(advised)]:
+            self.type(f"export {re.search('AWS_ACCESS_KEY_ID=[^ ]+ AWS_SECRET_ACCESS_KEY=[0-9a-f]+', added)[0]}")
+            self.type("echo minutes | rclone rcat --s3-no-check-bucket cadole:backups/minutes")
+            self.assertEqual(self.type("rclone cat cadole:backups/minutes; rclone deletefile cadole:backups/minutes"), "minutes\n")
+            self.assertIn("AccessDenied", self.type("rclone mkdir --retries 1 --s3-no-check-bucket=false cadole:other"))
 
 
 class Comparison(unittest.TestCase):

@@ -134,7 +134,7 @@ async fn create_tenant(session: &Session, name: &TenantName) -> anyhow::Result<(
     session.format.print(&tenant_json(&tenant), || {
         format!(
             "tenant {name} is ready; its services need a certificate: cadoled ca issue --role tenant --id {name}\n\
-             its S3 programs need an access key instead: clusterctl --tenant {name} s3 key add"
+             its S3 programs need a bucket and an access key instead: clusterctl --tenant {name} s3 key add --bucket BUCKET --preset backup"
         )
     });
     Ok(())
