@@ -69,6 +69,11 @@ fn dev_in(dir: &Path, line: &str) -> Said {
     program::run(Command::new(program::path("cadoled")).args(["dev", "--dir"]).arg(dir).args(line.split(' ')))
 }
 
+/// The content of the file that the suggested commands store.
+fn sample() -> String {
+    fs::read_to_string("/etc/os-release").expect("each Linux has this file")
+}
+
 /// Dropping it stops a cluster that runs in the background.
 struct Background<'a>(&'a Path);
 
@@ -78,7 +83,7 @@ impl Drop for Background<'_> {
     }
 }
 
-/// Each command of `docs/tutorial.md` prints what the page shows.
+/// Each command of `docs/tutorial.md`, and of the page on adding a tenant, prints what the page shows.
 #[test]
 fn the_tutorial_is_true() {
     let Some(mut python) = isolated_tests("tutorial", &["reader"]) else { return };
@@ -86,7 +91,7 @@ fn the_tutorial_is_true() {
 }
 
 /// `--background` returns when the cluster serves, or says why it has not started. `stop` ends all its processes. The disk size and
-/// the log filter reach the daemons.
+/// the log filter reach the daemons, and the suggested commands work outside a checkout.
 #[test]
 fn a_cluster_runs_in_the_background() {
     let scratch = Scratch::create();
@@ -100,6 +105,9 @@ fn a_cluster_runs_in_the_background() {
         assert!(Daemon::new(dir, name).is_alive(), "{name}");
         assert_eq!(config(name)["log"]["level"].as_str(), Some("warn"), "{name}");
     }
+    let suggested = started.split("\n\n").find_map(|text| text.strip_prefix("try:")).expect("commands");
+    let out = program::run(Command::new("sh").args(["-ec", suggested]).current_dir(dir)).ok().out;
+    assert!(out.contains(&sample()), "{out}");
     dev_in(dir, "--background").failed_with(&["has not started", "another `cadoled dev` is running"]);
 
     assert!(Daemon::supervisor(dir).is_alive());
@@ -191,7 +199,6 @@ fn an_invalid_log_filter_creates_no_cluster() {
 async fn the_commands_for_two_sites_work() {
     let directory = tempfile::Builder::new().prefix("it's a $dir").tempdir().expect("a directory");
     let (dir, flags) = (directory.path(), ["--vault", "--base-port=0", "--metas=1", "--nodes-per-rack=1"]);
-    fs::write(dir.join("README.md"), "the content").expect("written");
     let shell = |dev: &Dev, script: &str| {
         let said = dev.said();
         let export = said.lines().find(|line| line.starts_with("  export")).expect("the variables");
@@ -202,7 +209,7 @@ async fn the_commands_for_two_sites_work() {
         let paragraph =
             said.split("\n\n").find(|text| text.starts_with("a second site")).expect("a paragraph");
         let out = shell(dev, paragraph.split_once('\n').expect("commands").1).ok().out;
-        assert!(out.ends_with("the content"), "{out}");
+        assert!(out.ends_with(&sample()), "{out}");
     };
     let running = || {
         let names = ["meta-1", "node-1", "node-2", "node-3", "s3-1", "puller"];

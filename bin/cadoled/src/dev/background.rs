@@ -8,15 +8,17 @@ use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use launcher::{Daemon, Layout};
 
 use super::{all_daemons, vault, word};
 
-/// The time between two looks at the supervisor's log.
+/// The time between two looks at the supervisor's log. A pipe would need no polling, but would break when this command ends.
 const POLL: Duration = Duration::from_millis(50);
+/// The supervisor gives each step of its start a minute, and a vault doubles the steps. After this time, the supervisor hangs.
+const START_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The line with which a supervisor in the background ends its message that the cluster is ready.
 pub(super) fn last_line(dir: &Path) -> String {
@@ -34,6 +36,7 @@ pub(super) fn start(dir: &Path) -> anyhow::Result<String> {
     }
     // A later Ctrl-C in the terminal must not reach the supervisor.
     let mut child = supervisor.spawn(command.process_group(0))?;
+    let began = Instant::now();
     loop {
         // The log is read second, so that it has the last words of a supervisor that has ended.
         let has_ended = child.try_wait()?.is_some();
@@ -42,6 +45,14 @@ pub(super) fn start(dir: &Path) -> anyhow::Result<String> {
         ensure!(!has_ended, "the cluster has not started:\n{}", messages.trim_end());
         if messages.contains(&last_line(dir)) {
             return Ok(messages.trim_end().to_owned());
+        }
+        if began.elapsed() > START_TIMEOUT {
+            bail!(
+                "the cluster is not ready after {} minutes; to stop it: cadoled dev --dir {} stop\n{}",
+                START_TIMEOUT.as_secs() / 60,
+                word(dir),
+                messages.trim_end()
+            );
         }
         std::thread::sleep(POLL);
     }

@@ -15,7 +15,7 @@ use os::rng::OsRng;
 use proto::wire::AccessKey;
 use s3::access_keys::{self, Preset};
 
-use super::{BUCKET, PROFILE, TENANT, bootstrap, word};
+use super::{BUCKET, PROFILE, SAMPLE, TENANT, bootstrap, word};
 
 /// The name of the gateway.
 const NAME: &str = "s3-1";
@@ -85,7 +85,7 @@ impl Access {
         format!(
             "or, with tools for S3:\n\
              \x20 . {}\n\
-             \x20 aws --endpoint-url http://{} s3 cp README.md s3://{BUCKET}/\n\
+             \x20 aws --endpoint-url http://{} s3 cp {SAMPLE} s3://{BUCKET}/\n\
              \x20 rclone copy docs cadole:{BUCKET}/docs\n\n",
             word(&self.variables),
             self.address

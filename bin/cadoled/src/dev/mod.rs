@@ -34,6 +34,8 @@ pub const BUCKET: &str = "files";
 pub const PROFILE: &str = "rs-4-2";
 /// The time between two looks for daemons that have ended.
 const POLL: Duration = Duration::from_millis(500);
+/// The file that the suggested commands store. Each Linux machine has it, whatever the working directory is.
+const SAMPLE: &str = "/etc/os-release";
 
 /// The arguments of `cadoled dev`.
 #[derive(Debug, Args)]
@@ -456,10 +458,10 @@ fn commands(dir: &Path, paragraphs: &str, is_detached: bool) -> String {
          try{terminal}:\n\
          \x20 export CADOLE_CONFIG={config}{path}\n\
          \x20 clusterctl status\n\
-         \x20 clusterctl object put README.md {BUCKET}/README.md\n\
-         \x20 clusterctl object explain {BUCKET}/README.md\n\
+         \x20 clusterctl object put {SAMPLE} {BUCKET}/sample\n\
+         \x20 clusterctl object explain {BUCKET}/sample\n\
          \x20 cadoled dev --dir {dir} kill rack-2\n\
-         \x20 clusterctl object get {BUCKET}/README.md -\n\
+         \x20 clusterctl object get {BUCKET}/sample -\n\
          \x20 cadoled dev --dir {dir} start rack-2\n\n\
          {paragraphs}{last_line}",
         place = dir.display(),

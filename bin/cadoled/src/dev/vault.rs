@@ -14,7 +14,7 @@ use anyhow::{Context, ensure};
 use launcher::{Layout, PULLER};
 use proto::wire::SitePhase;
 
-use super::{Access, BUCKET, TENANT, connect, word};
+use super::{Access, BUCKET, SAMPLE, TENANT, connect, word};
 
 /// The directory of the vault of the cluster in `source`.
 pub(super) fn directory(source: &Path) -> PathBuf {
@@ -56,7 +56,7 @@ fn configure(dir: &Path, role: &str, name: &str) -> anyhow::Result<()> {
 pub(super) fn commands(source: &Path, gateway: &Access, follows: bool) -> String {
     let steps = if follows {
         format!(
-            "\x20 clusterctl object put README.md {BUCKET}/copied.md\n\
+            "\x20 clusterctl object put {SAMPLE} {BUCKET}/copied\n\
              \x20 clusterctl --config \"$VAULT\"/importer.toml vault pull --from \"$MAIN\"/reader.toml --once\n\
              \x20 clusterctl --config \"$VAULT\"/clusterctl.toml vault status\n\
              \x20 clusterctl --config \"$VAULT\"/clusterctl.toml vault drill --sealing-key \"$VAULT\"/s3-1/sealing.key\n\
@@ -76,7 +76,7 @@ pub(super) fn commands(source: &Path, gateway: &Access, follows: bool) -> String
         "a second site {state}; try, in the same terminal:\n\
          \x20 MAIN={}; VAULT=$MAIN/vault\n\
          {steps}\
-         \x20 clusterctl --config \"$VAULT\"/clusterctl.toml object get {BUCKET}/copied.md -\n\n\
+         \x20 clusterctl --config \"$VAULT\"/clusterctl.toml object get {BUCKET}/copied -\n\n\
          after a take-over, its gateway accepts the same access key:\n\
          \x20 . \"$VAULT\"/s3-1/env\n\
          \x20 aws --endpoint-url http://{} s3 ls s3://{BUCKET}/\n\n",
