@@ -11,7 +11,8 @@ use serde::Deserialize;
 
 use crate::web::origin::{Origin, is_confidential};
 
-/// The format is TOML. An unknown key is an error. `docs/operators/set-up/portal-setup.md` explains each key; a test compares the page with the code.
+/// The format is TOML. An unknown key is an error. `docs/operators/set-up/portal-setup.md` explains each key;
+/// a test compares the page with the code.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {

@@ -5,12 +5,12 @@ use proto::wire::PortalProblem;
 use tracing::debug;
 
 use crate::failure::Failure;
+use crate::guide::GUIDE_URL;
 use crate::portal::Portal;
-use crate::view::layout::GUIDE_URL;
 use crate::visit::{Verb, Visit};
 use crate::web::cookie::Cookie;
 use crate::web::response::{self, Outcome, Response};
-use crate::{pages, sign_in};
+use crate::{pages, sign_in, view};
 
 pub(crate) async fn answer(portal: &Portal, request: hyper::Request<Incoming>) -> Response {
     let (head, body) = request.into_parts();
@@ -40,7 +40,7 @@ async fn route(visit: &Visit<'_>, verb: Verb) -> Outcome {
         (Verb::Get, "/-/health") => Ok(response::text("text/plain", "ok\n".to_owned())),
         (Verb::Get, "/") => Ok(sign_in::entrance::home(visit)),
         (Verb::Get, "/guide") => Ok(response::redirect(GUIDE_URL)),
-        (Verb::Get, path) if path.starts_with(GUIDE_URL) => visit.portal.guide.show(visit),
+        (Verb::Get, path) if path.starts_with(GUIDE_URL) => view::guide::show(visit),
         (Verb::Get, "/invitation") => sign_in::invitation(visit),
         (Verb::Get, "/sign-in") => sign_in::begin(visit).await,
         (Verb::Get, "/callback") => sign_in::finish(visit).await,

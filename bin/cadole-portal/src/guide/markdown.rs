@@ -12,10 +12,10 @@ use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd, TextMerg
 const BLANK: &str = "____";
 
 /// A rendered page.
-pub(super) struct Document {
+pub(crate) struct Document {
     /// The text of its main heading.
-    pub(super) title: String,
-    pub(super) body: Markup,
+    pub(crate) title: String,
+    pub(crate) body: Markup,
 }
 
 /// Renders a page.

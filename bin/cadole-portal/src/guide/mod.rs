@@ -1,21 +1,17 @@
 //! The guide for the towns: the pages of `docs/fr`, compiled into the program.
 //!
 //! People need the guide most when they cannot sign in, or when the cluster is down. So its pages need no session, and call
-//! neither a gateway nor the provider.
+//! neither a gateway nor the provider. [`crate::view::guide`] shows them.
 
 mod markdown;
 #[cfg(test)]
 mod tests;
 
-use maud::{Markup, html};
-use proto::wire::PortalProblem;
-
 use self::markdown::Document;
 use crate::config::Config;
-use crate::language::Language;
-use crate::view::layout::{GUIDE_URL, Languages, Layout, guide_link};
-use crate::visit::Visit;
-use crate::web::response::Outcome;
+
+/// The first page of the guide. Its other pages lie below it.
+pub(crate) const GUIDE_URL: &str = "/guide/";
 
 /// One page of the guide.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -23,7 +19,7 @@ pub(crate) struct Chapter {
     /// The name of its file in `docs/fr`.
     file: &'static str,
     /// A title that is short enough for the menu.
-    label: &'static str,
+    pub(crate) label: &'static str,
     markdown: &'static str,
 }
 
@@ -41,20 +37,14 @@ pub(crate) const ATTACK: Chapter = chapter!("attaque.md", "Fiche d’urgence");
 const GDPR: Chapter = chapter!("rgpd.md", "RGPD");
 
 /// In the order of the menu.
-const CHAPTERS: [Chapter; 6] = [START, FIRST_KEY, BACKUP, LOST_FILE, ATTACK, GDPR];
+pub(crate) const CHAPTERS: [Chapter; 6] = [START, FIRST_KEY, BACKUP, LOST_FILE, ATTACK, GDPR];
 
 /// The attack sheet has a blank behind each of these labels. The portal fills in the values that it knows.
 const SUPPORT_LABEL: &str = "Assistance du stockage";
 const ADDRESS_LABEL: &str = "Adresse du portail";
 
 impl Chapter {
-    /// The link to this chapter, for a page of the portal that it explains.
-    pub(crate) fn link(self, visit: &Visit<'_>) -> Markup {
-        let prefix = visit.language.pick("Guide (in French): ", "Guide\u{a0}: ");
-        guide_link(visit, &self.url(), &html! { (prefix) span lang="fr" { (self.label) } })
-    }
-
-    fn url(self) -> String {
+    pub(crate) fn url(self) -> String {
         if self == START {
             return GUIDE_URL.to_owned();
         }
@@ -77,21 +67,8 @@ impl Guide {
         Self(CHAPTERS.map(render).into())
     }
 
-    /// Answers a request for a path below [`GUIDE_URL`].
-    pub(crate) fn show(&self, visit: &Visit<'_>) -> Outcome {
-        let (chapter, document) = self.find(visit.path()).ok_or(PortalProblem::NotFound)?;
-        let layout = Layout {
-            title: &document.title,
-            languages: Languages::Only(Language::French),
-            session: visit.session.as_deref(),
-            person: html! {},
-            navigation: navigation(*chapter),
-            content: html! { article.guide.sheet[*chapter == ATTACK] { (document.body) } },
-        };
-        Ok(layout.respond(visit))
-    }
-
-    fn find(&self, path: &str) -> Option<&(Chapter, Document)> {
+    /// The chapter with this address.
+    pub(crate) fn find(&self, path: &str) -> Option<&(Chapter, Document)> {
         self.0.iter().find(|(chapter, _)| chapter.url() == path)
     }
 }
@@ -104,18 +81,4 @@ fn served_url(link: &str) -> Option<String> {
     }
     let chapter = CHAPTERS.into_iter().find(|chapter| chapter.file == file)?;
     Some(chapter.url() + anchor)
-}
-
-fn navigation(shown: Chapter) -> Markup {
-    html! {
-        nav aria-label="Chapitres du guide" {
-            p { strong { "Guide" } a href="/" { "Aller au portail" } }
-            ul {
-                @for chapter in CHAPTERS {
-                    @let current = (chapter == shown).then_some("page");
-                    li { a.urgent[chapter == ATTACK] href=(chapter.url()) aria-current=[current] { (chapter.label) } }
-                }
-            }
-        }
-    }
 }

@@ -23,6 +23,7 @@ use crate::language::{Language, zoned};
 use crate::sign_in::entrance;
 use crate::view::elements::{Tone, detail, name, notice};
 use crate::view::form::{self, Field};
+use crate::view::guide::chapter_link;
 use crate::view::layout::{Languages, Layout};
 use crate::view::typed;
 use crate::visit::Visit;
@@ -282,7 +283,7 @@ impl<'a> Page<'a> {
             content: html! {
                 div.heading {
                     h1 { (title) }
-                    @if let Some(chapter) = self.section.chapter() { (chapter.link(self.visit)) }
+                    @if let Some(chapter) = self.section.chapter() { (chapter_link(self.visit, chapter)) }
                 }
                 (self.result())
                 (alarms::on_each_page(self))

@@ -9,6 +9,7 @@ use super::Page;
 use crate::failure::Failure;
 use crate::guide;
 use crate::language::{Language, tr};
+use crate::view::guide::chapter_link;
 use crate::web::response::Outcome;
 
 pub(super) fn fields(page: &Page<'_>, bucket: &Bucket) -> Markup {
@@ -60,7 +61,7 @@ pub(super) fn fields(page: &Page<'_>, bucket: &Bucket) -> Markup {
     );
     let grace = l.duration(page.overview.grace_ms);
     html! {
-        p { (describe(l, bucket.routine)) " " (guide::BACKUP.link(page.visit)) }
+        p { (describe(l, bucket.routine)) " " (chapter_link(page.visit, guide::BACKUP)) }
         (age.optional().hint(age_hint).input("text", &days))
         (page.field("alarm", l.pick("Other losses raise the alarm", "Les autres pertes déclenchent l’alerte")).choices_with(present, &alarms))
         div.for-own-alarm { (share.optional().input("text", &percent)) }

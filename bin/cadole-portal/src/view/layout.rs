@@ -4,13 +4,11 @@ use maud::{DOCTYPE, Markup, html};
 
 use super::elements::name;
 use super::form;
+use crate::guide::GUIDE_URL;
 use crate::identity::Session;
 use crate::language::{Language, tr, zoned};
 use crate::visit::Visit;
 use crate::web::response::{self, Response};
-
-/// The first page of the guide. Its other pages lie below it.
-pub(crate) const GUIDE_URL: &str = "/guide/";
 
 /// The languages in which a page exists.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -4,5 +4,6 @@ pub(crate) mod chart;
 pub(crate) mod csv;
 pub(crate) mod elements;
 pub(crate) mod form;
+pub(crate) mod guide;
 pub(crate) mod layout;
 pub(crate) mod typed;
