@@ -55,3 +55,9 @@ fn on_tenants() {
 fn on_vaults() {
     run("vaults");
 }
+
+#[test]
+#[ignore = "nightly: each runbook needs a cluster with three metadata servers"]
+fn in_runbooks() {
+    run("runbooks");
+}
