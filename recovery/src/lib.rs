@@ -1,4 +1,5 @@
-//! Leads a cluster through a disaster. `docs/operators/emergencies/data-is-gone.md` is the manual, and `clusterctl recover` only asks and prints.
+//! Leads a cluster through a disaster. `docs/operators/emergencies/data-is-gone.md` is the manual, and
+//! `clusterctl recover` only asks and prints.
 //!
 //! Each single recovery is simple, but their order is not, and disasters come in pairs. So the [`Guide`] looks at the cluster and at
 //! its vault, and names the next step:

@@ -1,4 +1,5 @@
-//! Operators rotate, erase and recover keys. `tests/vault/encryption.py` starts the sites, and follows `docs/operators/protection/encryption.md`.
+//! Operators rotate, erase and recover keys. `tests/vault/encryption.py` starts the sites, and follows
+//! `docs/operators/protection/encryption.md`.
 
 use crate::vault::{run, run_with_level_2};
 

@@ -26,6 +26,8 @@ pub(crate) fn run() -> anyhow::Result<()> {
 }
 
 /// Writes the manual as the package has it: the pages as Markdown in `manual`, and the site in its folder `html`.
+///
+/// This removes all other files from `manual`, so a caller adds its own files afterwards.
 pub(crate) fn install(manual: &Path) -> anyhow::Result<()> {
     pages::copy(manual)?;
     site::render(manual, &manual.join("html"))

@@ -16,7 +16,8 @@ use serde::Deserialize;
 
 use portal::PortalConfig;
 
-/// The format is TOML. An unknown key is an error. `docs/reference/configuration.md` explains each key; a test compares the page with the code.
+/// The format is TOML. An unknown key is an error. `docs/reference/configuration.md` explains each key;
+/// a test compares the page with the code.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
