@@ -53,6 +53,38 @@ class Salvage(WithShare):
 
 
 class LostDisks(WithShare):
+    def lose_two_disks(self):
+        main = self.main
+        main.kill("node-1")
+        for disk in main.dir.glob("node-1/disk-[01]"):
+            shutil.rmtree(disk)
+            disk.mkdir()
+        main.start_daemons("node-1")
+
+    def answer(self, word):
+        """Restores the bucket at a terminal, and gives this answer to the question."""
+        keyboard, terminal = os.openpty()
+        self.addCleanup(os.close, keyboard)
+        self.addCleanup(os.close, terminal)
+        os.write(keyboard, f"{word}\n".encode())
+        main = self.main
+        line = main.within("clusterctl --config alice.toml --timeout 3 vault restore share --from vault.toml").split()
+        return subprocess.run(
+            line, stdin=terminal, capture_output=True, text=True, timeout=DEADLINE_S, cwd=main.dir, env={"PATH": main.path}
+        )
+
+    def test_an_operator_agrees_at_a_terminal(self):
+        body = os.urandom(600_000)
+        self.at_main.put("share", "copied", body)
+        self.second.pull()
+        self.lose_two_disks()
+        eventually("puts succeed", lambda: not error_of(self.at_main.put, bucket="share", key="later", body=body))
+        for disk in [1, 2]:
+            self.main.ctl(f"disk fail {disk} --no-wait --yes")
+        # Until the slots of these disks have moved, the command asks to be repeated.
+        eventually("the restore succeeds", lambda: self.answer("y").returncode == 0)
+        self.assertEqual(self.read(self.at_main, "copied"), body)
+
     def test_the_unreadable_objects_return_and_the_others_are_copied(self):
         main, second = self.main, self.second
         body = os.urandom(600_000)
@@ -60,20 +92,10 @@ class LostDisks(WithShare):
         self.at_main.put("share", "small", b"small")
         second.pull()
         self.at_main.put("share", "uncopied", body)
-        main.kill("node-1")
-        for disk in main.dir.glob("node-1/disk-[01]"):
-            shutil.rmtree(disk)
-            disk.mkdir()
-        main.start_daemons("node-1")
+        self.lose_two_disks()
         eventually("puts succeed", lambda: not error_of(self.at_main.put, bucket="share", key="later", body=body))
         # The plan has nothing to change, and yet an operator is asked.
-        keyboard, terminal = os.openpty()
-        os.write(keyboard, b"n\n")
-        line = main.within("clusterctl --config alice.toml vault restore share --from vault.toml").split()
-        declined = subprocess.run(
-            line, stdin=terminal, capture_output=True, text=True, timeout=DEADLINE_S, cwd=main.dir, env={"PATH": main.path}
-        )
-        self.assertRegex(declined.stderr, r"cannot be read\? \[y/N\] .*nothing was changed")
+        self.assertRegex(self.answer("n").stderr, r"cannot be read\? \[y/N\] .*nothing was changed")
         # The vault lacks `uncopied`, so that object stays unreadable.
         done = main.json(f"--timeout 3 {RESTORE}", UNREADABLE)
         self.assertEqual([done["objects"], done["unreadable"], done["equal"]], [1, 1, 1])
