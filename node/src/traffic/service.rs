@@ -137,7 +137,8 @@ impl<E: DaemonEnv> ShardService<E> {
         let first = self.first_byte(&mut incoming).await?;
         let (writes, clock) = (&self.0.traffic.writes, self.0.env.clock());
         let (party, began) = (Party::of(&incoming.peer, Some(tenant_tag)), clock.now());
-        let (mut window, memory) = writes.reserve(&party, incoming.payload.origin(), disk, announced).await?;
+        let (mut window, memory) =
+            self.0.traffic.admit_shard(&party, incoming.payload.origin(), disk, announced).await?;
         let waited_for_memory = clock.now().since(began);
         let mut shard = NewShard::new(name, epoch, tenant_tag, shard_bytes)?;
         shard = shard.with_code(code).with_hint(call.hint)?;
@@ -205,7 +206,7 @@ impl<E: DaemonEnv> ShardService<E> {
 
         let party = Party::of(&incoming.peer, None);
         let first = self.first_byte(&mut incoming).await?;
-        let _memory = node.traffic.writes.reserve(&party, incoming.payload.origin(), disk, announced).await?;
+        let _memory = node.traffic.admit_shard(&party, incoming.payload.origin(), disk, announced).await?;
         let arrival = async {
             let mut bytes = first.to_vec();
             while let Some(piece) = incoming.payload.next().await? {

@@ -44,6 +44,9 @@ pub struct Options {
     /// The transfers that all clients together have under way.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub streams: u16,
+    /// The clients connect over QUIC instead of TCP.
+    #[arg(long)]
+    pub quic: bool,
     /// Prints the story to standard output: messages, disk writes and failures.
     #[arg(long)]
     pub trace: bool,
@@ -78,6 +81,7 @@ pub fn measure(options: &Options, story: TraceOutput) -> Result<Rates, String> {
     plan.profile.shard_bytes = options.shard_kib << 10;
     plan.profile.slots_per_disk = placement::SLOTS_PER_DISK;
     plan.tunables.scale = Some(1);
+    plan.has_tcp = !options.quic;
     let world = World::new(WorldOptions { schedule: plan.schedule, story, ..WorldOptions::new(plan.seed) });
     let _logs = logs::into_world(&world);
     let cluster = Cluster::build(&world, plan);

@@ -171,11 +171,11 @@ fn a_small_rehearsal() {
 /// Clients send far more shards than the node has memory for. Those that wait must not block those that hold the memory.
 #[test]
 fn an_overloaded_node_keeps_its_disks_busy() {
-    for shard_kib in [1024, 4096] {
+    for (shard_kib, quic) in [(1024, false), (4096, false), (1024, true), (4096, true)] {
         let options =
-            large_node::Options { disks: 12, shard_kib, object_kib: 32_768, streams: 48, trace: false };
+            large_node::Options { disks: 12, shard_kib, object_kib: 32_768, streams: 48, quic, trace: false };
         let rates = large_node::measure(&options, simhost::TraceOutput::Off).unwrap();
-        println!("shards of {shard_kib} KiB: {rates}");
+        println!("{options:?}: {rates}");
         assert!(rates.written_bytes_per_s.min(rates.read_bytes_per_s) > 12 * 60_000_000, "{rates}");
     }
 }
