@@ -1,0 +1,6 @@
+//! Synchronisation of tasks.
+
+mod mutex;
+pub mod oneshot;
+
+pub use mutex::{Mutex, MutexGuard};
