@@ -13,7 +13,9 @@ mod mutants;
 mod nightly;
 mod release;
 mod s3_tests;
+mod standalone;
 mod test;
+mod threads;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -60,7 +62,7 @@ enum Command {
     Api(test::api::Arguments),
     /// Check a change in minutes: format, clippy, and the quick tests of the changed crates and their dependents.
     Check(test::check::Arguments),
-    /// Run some tests, or without a filter all checks: format, Python, manual, dependencies, clippy, API, model, tests, simulator, chaos, machines.
+    /// Run some tests, or without a filter all checks: format, Python, manual, dependencies, clippy, API, model, threads, tests, simulator, chaos, machines.
     Test(test::Arguments),
     /// Run the slow tests as jobs of under ten minutes, beginning with those whose last pass is the oldest.
     Nightly(nightly::Arguments),
@@ -72,6 +74,8 @@ enum Command {
         #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
         arguments: Vec<std::ffi::OsString>,
     },
+    /// Try the schedules of threads in the ring of a disk, the pool of buffers, group commit and the queues of tenants.
+    Threads(threads::Arguments),
     /// Run a cluster of the real programs under a seeded schedule of faults. `--help` has the options.
     #[command(disable_help_flag = true)]
     Chaos {
@@ -124,6 +128,7 @@ fn execute(command: Command) -> anyhow::Result<ExitCode> {
             let has_passed = model::checker()?.args(arguments).status()?.success();
             return Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
+        Command::Threads(arguments) => threads::run(&arguments)?,
         // The parser would swallow a leading `--`.
         Command::Chaos { .. } => return chaos::run(&std::env::args_os().skip(2).collect::<Vec<_>>()),
         Command::ChaosPlants => chaos::plants()?,

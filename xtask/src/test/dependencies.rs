@@ -11,6 +11,7 @@ use prerequisites::Prerequisite;
 use support::{run, tools};
 
 use super::workspace::Workspace;
+use crate::standalone::{self, Standalone};
 
 /// The versions that are compiled where the tools are neither installed nor available from conda-forge.
 const DENY_VERSION: &str = "0.22.3";
@@ -28,6 +29,9 @@ pub(super) fn check() -> anyhow::Result<Option<String>> {
     check_unused(&workspace)?;
     let program = tools::of_cargo("cargo-deny", DENY_VERSION)?;
     deny(&program, &["--locked", "check", "bans", "licenses", "sources"])?;
+    for workspace in standalone::ALL {
+        deny_standalone(&program, &workspace)?;
+    }
     let databases = cargo_home().map(|home| home.join("advisory-dbs"));
     if databases.is_some_and(|dir| fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some())) {
         // Works offline, because a change must not fail when a remote server is unavailable.
@@ -98,6 +102,13 @@ fn check_unused(workspace: &Workspace) -> anyhow::Result<()> {
 fn deny(program: &Path, arguments: &[&str]) -> anyhow::Result<()> {
     eprintln!("+ cargo deny {}", arguments.join(" "));
     run::check(Command::new(program).args(arguments))
+}
+
+/// Its libraries need only some of the allowed licences. They reach no user, so their advisories do not matter.
+fn deny_standalone(program: &Path, workspace: &Standalone) -> anyhow::Result<()> {
+    let check = ["--manifest-path", &workspace.manifest(), "--locked", "check"];
+    let rules = ["--allow", "license-not-encountered", "bans", "licenses", "sources"];
+    deny(program, &[&check[..], &rules].concat())
 }
 
 fn cargo_home() -> Option<PathBuf> {

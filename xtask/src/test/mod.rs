@@ -73,6 +73,7 @@ fn everything(times: &mut Times, skipped: &mut Vec<String>) -> anyhow::Result<()
     times.step("clippy", clippy)?;
     skipped.extend(times.step("public API", api::check)?);
     times.step("model", crate::model::test)?;
+    times.step("threads", crate::threads::test)?;
     let all = Selection::all().with(prerequisites::PYTHON_TESTS, "");
     let mut nextest = times.step("build tests, programs and services", || all.prepare(false))?;
     let examples = ["test", "--workspace", "--doc", "--quiet"];
