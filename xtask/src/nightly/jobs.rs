@@ -125,6 +125,7 @@ fn listed() -> anyhow::Result<Vec<Job>> {
         Ok(journeys)
     }));
     jobs.push(Job::without_seed("lifecycle-model", crate::model::checker));
+    jobs.push(Job::without_seed("thread-schedules", || crate::threads::checker(3)));
     if geteuid().is_root() || !Prerequisite::Root.is_waived() {
         jobs.extend(
             chaos::PLANTS.map(|plant| {
