@@ -40,6 +40,7 @@ pub(crate) const ALL: &[Check] = &[
         scenario: flush_fails,
         outcomes: &["shared", "apart"],
     },
+    Check { name: "ring-flush-behind", schedules: Bounded, scenario: flush_behind, outcomes: &["behind"] },
     Check { name: "ring-hang", schedules: Bounded, scenario: hang, outcomes: &[] },
     Check { name: "ring-stuck", schedules: Bounded, scenario: stuck, outcomes: &["refused", "accepted"] },
 ];
@@ -166,7 +167,7 @@ fn limit_freed() {
     }
 }
 
-/// A flush covers the caller's write, also if another flush of the file is under way already.
+/// A flush covers the caller's write, also if another caller shares it.
 fn flush() {
     let file = open(Pace::Slow);
     let other = thread::spawn({
@@ -178,6 +179,26 @@ fn flush() {
     assert!(Kernel::get().is_durable(1), "a flush has missed an earlier write");
     other.join().unwrap();
     reach(if Kernel::get().flushes() == 1 { "shared" } else { "apart" });
+}
+
+/// A flush that began before the end of a write does not answer the flush after that write.
+fn flush_behind() {
+    let file = open(Pace::Slow);
+    Kernel::get().hang(file.as_raw_fd());
+    let early = begin(file.ring().flush(&file));
+    Kernel::get().wait_until_asleep();
+    let written = begin(write(&file, 1, 1));
+    Kernel::get().wait_until_asleep();
+    // The disk has both calls now, and completes the write first.
+    Kernel::get().resume();
+    written.finish().unwrap();
+    let late = begin(file.ring().flush(&file));
+    if Kernel::get().flushes() == 0 {
+        reach("behind");
+    }
+    late.finish().unwrap();
+    assert!(Kernel::get().is_durable(1), "a flush has missed an earlier write");
+    early.finish().unwrap();
 }
 
 /// The kernel reports a lost page to one flush only. So the disk is marked before any caller has an answer.
@@ -225,9 +246,11 @@ fn stuck() {
     });
     assert_eq!(block_on(write(&file, 1, 1)), Err(IoFailure::Stuck(1)));
     assert_eq!(file.ring().check(), Err(IoFailure::Stuck(1)), "a stuck disk accepts work");
+    assert_eq!(block_on(write(&file, 2, 1)), Err(IoFailure::Stuck(1)));
     assert_eq!(other.join().unwrap(), Err(IoFailure::Stuck(1)));
     Kernel::get().resume();
     Kernel::get().wait_until_asleep();
     assert_eq!(file.ring().check(), Ok(()), "a disk stays stuck after its answer");
+    assert!(!Kernel::get().is_complete(2), "a stuck disk has accepted a write");
     reach(if Kernel::get().flushes() == 0 { "refused" } else { "accepted" });
 }
