@@ -374,3 +374,71 @@ fn snapshots_cannot_forge_or_undo_a_swap() {
         assert!(objection.contains(part), "{objection}");
     }
 }
+
+/// A restored state may keep an old extent whose shards are gone, so a swap is final even before its release. That also holds
+/// within the lease of the old extent, when its id could have got another owner.
+#[test]
+fn a_snapshot_keeps_a_swap_before_its_release() {
+    for (age_ms, part) in [(0, "loses or changes version"), (2 * HOUR_MS, "undoes the swap")] {
+        let history = |attempt: Option<usize>| {
+            let (mut cluster, old) = recoding();
+            cluster.pass(age_ms);
+            let attempts = [(); 2].map(|()| cluster.statement(&old, "wide"));
+            if let Some(attempt) = attempt {
+                cluster.done(signed(&attempts[attempt]));
+            }
+            cluster.all_rows()
+        };
+        let own = history(Some(0));
+        assert_eq!(compare(&own, &own), Ok(0));
+        for attempt in [None, Some(1)] {
+            let result = compare(&own, &history(attempt));
+            assert!(
+                result.as_ref().is_err_and(|text| text.contains(part)),
+                "{age_ms} {attempt:?}: {result:?}"
+            );
+        }
+    }
+}
+
+/// A client may commit the id of a purged extent again within its lease. It must not make an honest leader look like a liar.
+#[test]
+fn a_purged_old_extent_may_get_another_owner() {
+    let (mut cluster, old) = recoding();
+    cluster.ask_for(Change::GraceMs(0));
+    cluster.swap(&old, "wide");
+    let own = cluster.all_rows();
+    cluster.remove("a");
+    cluster.pass(1);
+    for node in 1..=4 {
+        cluster.work(node);
+    }
+    let mut commit = cluster.extents("again", &[LENGTH]).unwrap();
+    let epoch = cluster.state.map().groups()[&GroupId(old.group)].epoch.0;
+    commit.extents[0] = wire::Extent { id: old.id.clone(), group: old.group, epoch, ..commit.extents[0] };
+    cluster.commit(commit);
+    assert_eq!(compare(&own, &cluster.all_rows()), Ok(0));
+    cluster.swap(&old, "wide");
+    assert_eq!(compare(&own, &cluster.all_rows()), Ok(2));
+}
+
+/// Nodes know the length of an old extent only from the leader, so they sign a swap of its first half, too.
+#[test]
+fn a_snapshot_cannot_forward_a_part_of_an_extent() {
+    let (mut cluster, old) = recoding();
+    let own = cluster.all_rows();
+    let mut swaps = cluster.statement(&old, "wide");
+    cluster.done(signed(&swaps));
+    let batch = cluster.index;
+    let mut forged = cluster.all_rows();
+
+    let second_half = swaps.swaps[0].new.pop().unwrap();
+    swaps.swaps[0].old = Some(wire::ExtentRef { length: LENGTH / 2, ..old.clone() });
+    forged.tables.get_mut(tables::EXTENTS).unwrap().remove(&key_of(&second_half).unwrap());
+    let evidence = signed_by(["node/1", "node/2"], &swaps).encode_to_vec();
+    forged.tables.get_mut(tables::SWAPS).unwrap().insert(swaps::evidence_key(batch), evidence.into());
+    let row = wire::ForwardingRow { new: swaps.swaps.remove(0).new, batch, keeps_old: true }.encode_to_vec();
+    forged.tables.get_mut(tables::RECODED).unwrap().insert(key_of(&old).unwrap(), row.into());
+    let result = compare(&own, &forged);
+    assert!(result.as_ref().is_err_and(|text| text.contains("another length")), "{result:?}");
+}

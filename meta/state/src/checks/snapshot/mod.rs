@@ -6,7 +6,7 @@
 //! 2. Each version of the own state is in the snapshot, unless there was time to delete and purge it. No retention in
 //!    COMPLIANCE mode is shorter, and no record of the audit has changed. The same holds for the recovery points of a vault.
 //! 3. Each extent of the snapshot has exactly one owner. Otherwise deleting an invented object could free a locked extent. Each
-//!    new forwarding row of a recoding has the signatures of two storage nodes.
+//!    new forwarding row of a recoding has the signatures of two storage nodes, and a known one goes only with its owner.
 //!
 //! The rows are read page by page, and memory does not grow with their number.
 
@@ -266,6 +266,7 @@ impl<'a> Comparison<'a> {
             Some((last, _)) => self.range = t::whole_table().after(last),
             None => (self.passes, self.range) = (rest, t::whole_table()),
         }
+        let earliest = Timestamp::from_millis(self.earliest_ms);
         for (key, value) in rows {
             match (side, table) {
                 (Side::Own, t::AUDIT) => self.check_record(new, &key, value)?,
@@ -282,7 +283,7 @@ impl<'a> Comparison<'a> {
                     self.copies.check_new_row(own, &key, &decode(table, value.clone())?)?;
                     self.enter(table, &key, value)?;
                 }
-                (Side::Own, t::RECODED) => recode::check_kept(new, &key, &decode(table, value)?)?,
+                (Side::Own, t::RECODED) => recode::check_kept(new, &key, &decode(table, value)?, earliest)?,
                 (Side::Snapshot, t::SWAPS) => {
                     if map::swaps::all_evidence().contains(&key)
                         && own.get(table, &key)?.as_ref() != Some(&value)
@@ -292,7 +293,6 @@ impl<'a> Comparison<'a> {
                 }
                 (Side::Snapshot, t::RECODED) => {
                     let found = decode(table, value.clone())?;
-                    let earliest = Timestamp::from_millis(self.earliest_ms);
                     recode::check_found((self.own, own), (self.new, new), (&key, &found), earliest)?;
                     self.enter(table, &key, value)?;
                 }
@@ -337,10 +337,12 @@ impl<'a> Comparison<'a> {
         }
         // A take-over or an exact restore may have brought a purged version back, with other extents.
         let may_have_returned = self.copies.may_take_over || self.new.records_decisions();
-        let found = match self.find(new, &place, old.version)? {
-            Some((_, found)) if may_have_returned && constant(own, old)? != constant(new, &found)? => None,
-            found => found,
+        let found = self.find(new, &place, old.version)?;
+        let is_changed = match &found {
+            Some((_, found)) => !is_same_version((own, old), (new, found), self.earliest_ms)?,
+            None => false,
         };
+        let found = if is_changed && may_have_returned { None } else { found };
         let is_possible = match found {
             None => {
                 let purged_ms =
@@ -350,7 +352,7 @@ impl<'a> Comparison<'a> {
                         || earliest_ms.saturating_add(self.grace_ms) <= now.as_millis()
                         || earliest_ms <= self.full_ms.max(purged_ms))
             }
-            Some((_, found)) if constant(own, old)? != constant(new, &found)? => false,
+            Some(_) if is_changed => false,
             Some((t::DELETED, found)) => {
                 // An earlier departure would hide the version from restores.
                 let may_have_left =
@@ -454,8 +456,22 @@ impl<'a> Comparison<'a> {
     }
 }
 
+/// Whether a row of the snapshot has the constant fields of an own row, and leads to its bytes. `earliest_ms` is the earliest
+/// cluster time between the states.
+fn is_same_version(
+    (own, old): (&dyn KvRead, &ObjectRow),
+    (new, found): (&dyn KvRead, &ObjectRow),
+    earliest_ms: u64,
+) -> Result<bool> {
+    let fields = constant(own, old)?;
+    if fields != constant(new, found)? {
+        return Ok(false);
+    }
+    recode::keeps_swaps_of_version(own, new, &fields.extents, Timestamp::from_millis(earliest_ms))
+}
+
 /// The fields of a version that no command changes, with all its extents.
-pub(crate) fn constant(kv: &dyn KvRead, row: &ObjectRow) -> Result<ObjectRow> {
+fn constant(kv: &dyn KvRead, row: &ObjectRow) -> Result<ObjectRow> {
     let (_, extents) = extents_from(kv, row, 0, usize::MAX)?;
     Ok(ObjectRow {
         extents,

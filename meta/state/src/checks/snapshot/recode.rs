@@ -1,7 +1,7 @@
 //! The rules for the forwarding rows of a snapshot. Without them, a leader could lead a locked version to any bytes.
 
 use env::KvRead;
-use proto::{GroupId, Timestamp, wire};
+use proto::{ExtentId, GroupId, Timestamp, wire};
 
 use crate::checks::snapshot::require;
 use crate::db::error::Result;
@@ -10,22 +10,66 @@ use crate::db::tables as t;
 use crate::db::tx::row;
 use crate::features::recode::swap::may_follow;
 use crate::features::recode::{self, is_weaker};
-use crate::map::extents::extent_id;
-use crate::map::forwarding::old_of;
+use crate::map::extents::{bytes_of, extent_id};
+use crate::map::forwarding::{key_of, old_of};
 use crate::map::swaps;
 use crate::sites::SiteLayer;
 
 /// A state with its rows.
 pub(crate) type View<'a> = (&'a SiteLayer, &'a dyn KvRead);
 
-/// Checks a forwarding row of the own state. The old extent may be gone from the disks once it is released, so the row then stays
-/// as it is, or goes with the owner.
-pub(crate) fn check_kept(new: &dyn KvRead, key: &[u8], own: &wire::ForwardingRow) -> Result<()> {
-    if own.keeps_old {
+/// Checks a forwarding row of the own state: it stays, or goes with its owner. Without the row, the new extents are orphans, and
+/// they may be the only ones. That holds before the release, too, since a restored state may keep an old extent whose shards are gone.
+///
+/// `earliest` is the earliest cluster time between the states.
+pub(crate) fn check_kept(
+    new: &dyn KvRead,
+    key: &[u8],
+    own: &wire::ForwardingRow,
+    earliest: Timestamp,
+) -> Result<()> {
+    if may_change_owner(t::extent_of(key)?.1, earliest) {
         return Ok(());
     }
-    let is_kept = row::<wire::ForwardingRow>(new, t::RECODED, key)?.is_none_or(|found| found == *own);
-    require(is_kept && new.get(t::EXTENTS, key)?.is_none(), "it undoes the release of a recoded extent")
+    let step = if own.keeps_old { "swap" } else { "release" };
+    require(is_kept(new, key, own)?, format!("it undoes the {step} of a recoded extent"))
+}
+
+/// Whether the snapshot keeps those forwarding rows of a version that [`check_kept`] cannot judge. The version is in both states, so
+/// its extents have not changed their owner.
+pub(crate) fn keeps_swaps_of_version(
+    own: &dyn KvRead,
+    new: &dyn KvRead,
+    extents: &[wire::ExtentRef],
+    earliest: Timestamp,
+) -> Result<bool> {
+    for extent in extents {
+        if !may_change_owner(extent_id(extent)?, earliest) {
+            continue;
+        }
+        let key = key_of(extent)?;
+        if let Some(known) = row(own, t::RECODED, &key)?
+            && !is_kept(new, &key, &known)?
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Within the lease, a client can commit the id of a purged and dropped extent again. So the snapshot of an honest leader may have
+/// this extent without its forwarding row. The new extents of recodings are not dropped that early.
+fn may_change_owner(extent: ExtentId, earliest: Timestamp) -> bool {
+    !extent.is_of_recoding() && !is_over(extent.granted(), earliest)
+}
+
+fn is_kept(new: &dyn KvRead, key: &[u8], own: &wire::ForwardingRow) -> Result<bool> {
+    let Some(found) = row::<wire::ForwardingRow>(new, t::RECODED, key)? else {
+        // If the snapshot still has an owner of the extent, the balance of the references shows that.
+        return Ok(new.get(t::EXTENTS, key)?.is_none());
+    };
+    let undoes_release = found.keeps_old && !own.keeps_old;
+    Ok(found.new == own.new && found.batch == own.batch && !undoes_release)
 }
 
 /// Checks a forwarding row of the snapshot. `earliest` is the earliest cluster time between the states. The caller verifies the
@@ -36,9 +80,14 @@ pub(crate) fn check_found(
     (key, found): (&[u8], &wire::ForwardingRow),
     earliest: Timestamp,
 ) -> Result<()> {
-    let has_old = new_rows.get(t::EXTENTS, key)?.is_some();
+    let kept: Option<wire::ExtentRow> = row(new_rows, t::EXTENTS, key)?;
     let is_followed = new.may_be_forwarded(t::extent_of(key)?.1);
-    require(is_followed && found.keeps_old == has_old, "it contradicts a forwarding row")?;
+    require(is_followed && found.keeps_old == kept.is_some(), "it contradicts a forwarding row")?;
+    // Nodes sign any length that the leader names. The balance compares the owner with the successors only after the release.
+    require(
+        kept.is_none_or(|kept| kept.length == bytes_of(&found.new)),
+        "it forwards an extent to successors of another length",
+    )?;
     if row::<wire::ForwardingRow>(own_rows, t::RECODED, key)?.is_some_and(|known| known.new == found.new) {
         return Ok(());
     }

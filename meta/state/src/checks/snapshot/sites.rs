@@ -10,7 +10,7 @@ use proto::Timestamp;
 use proto::wire::change_request::Change;
 use proto::wire::{Collection, CopyHead, ObjectRow, Point, SitePhase, VaultRow};
 
-use crate::checks::snapshot::{constant, require};
+use crate::checks::snapshot::{is_same_version, require};
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::{CHUNK, decode, row};
@@ -129,7 +129,8 @@ impl<'a> CopyComparison<'a> {
                 && found.arrived == stay.arrived
                 && found.locked_until_ms >= stay.locked_until_ms
         });
-        let is_kept = stays && found.s3 == old.s3 && constant(new, &found)? == constant(own, old)?;
+        let is_kept =
+            stays && found.s3 == old.s3 && is_same_version((own, old), (new, &found), self.time_ms.start)?;
         require(is_kept, "it loses or changes a row of a recovery point")
     }
 
@@ -184,7 +185,7 @@ impl<'a> CopyComparison<'a> {
             let found: ObjectRow = decode(t::COPIES, value)?;
             let is_locked =
                 found.stay.unwrap_or_default().locked_until_ms.max(self.time_ms.end) >= locked_until_ms;
-            if is_locked && constant(new, &found)? == constant(own, old)? {
+            if is_locked && is_same_version((own, old), (new, &found), self.time_ms.start)? {
                 return Ok(true);
             }
         }
