@@ -442,3 +442,19 @@ fn a_snapshot_cannot_forward_a_part_of_an_extent() {
     let result = compare(&own, &forged);
     assert!(result.as_ref().is_err_and(|text| text.contains("another length")), "{result:?}");
 }
+
+/// Servers of level 4 accept such a commit, as `a_new_extent_outlasts_its_lease` shows.
+#[test]
+fn only_a_swap_adds_a_new_extent() {
+    let (mut cluster, _) = recoding();
+    cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: 5 }));
+    let upload = cluster.command_id();
+    let create =
+        message!(CreateUpload, tenant: "t", bucket: "b", key: "invented", command_id: upload.clone());
+    cluster.done(Action::CreateUpload(create));
+    for part in [None, Some(wire::PartOf { upload, number: 1 })] {
+        let mut commit = wire::CommitObject { part, ..cluster.extents("invented", &[LENGTH]).unwrap() };
+        commit.extents[0].id = ExtentId::of_recoding(Timestamp::from_millis(cluster.now_ms), 1).to_wire();
+        cluster.refused(Action::CommitObject(commit), ErrorCode::InvalidRequest, "reserved for recodings");
+    }
+}

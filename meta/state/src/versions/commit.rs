@@ -12,7 +12,9 @@ use proto::limits::{
     CONTENT_TYPE_BYTES_MAX, EXTENT_BYTES_MAX, EXTENTS_MAX, INLINE_BYTES_MAX, OBJECT_BYTES_MAX,
     check_user_metadata,
 };
-use proto::{BucketId, Detail, Epoch, ErrorCode, ExtentId, Failure, GroupId, ObjectKey, ProfileId, wire};
+use proto::{
+    BucketId, Detail, Epoch, ErrorCode, ExtentId, Failure, GroupId, Level, ObjectKey, ProfileId, wire,
+};
 use wire::outcome::Outcome;
 
 use crate::db::error::{Result, invalid, refuse};
@@ -103,6 +105,13 @@ impl VersionLayer {
             let id = granted_extent(&extent.id, tx.now)?;
             if !ids.insert(id) {
                 return Err(invalid(format!("the commit names extent {id} twice")));
+            }
+
+            // Nodes let no client write such an extent. Its commit could only keep a swap from adding it.
+            if id.is_of_recoding() && self.level() >= Level::RULES_FOR_ALL {
+                return Err(invalid(format!(
+                    "the id of extent {id} is reserved for recodings: make another one"
+                )));
             }
 
             // An object is as safe as its weakest extent.
