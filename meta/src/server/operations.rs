@@ -208,8 +208,14 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// The metadata servers, as this leader sees them.
     pub(super) fn voters(&self, state: &MetaState) -> Voters {
+        let voters = self.voters_without_racks();
+        Voters { members: with_racks(state.map(), voters.members), ..voters }
+    }
+
+    /// The same without the search for the racks, whose time grows with the number of nodes.
+    pub(super) fn voters_without_racks(&self) -> Voters {
         Voters {
-            members: with_racks(state.map(), self.raft.member_status()),
+            members: self.raft.member_status(),
             last_index: self.raft.applied_index(),
             silence_max_ms: u64::try_from(self.options.detection.suspect_after.as_millis())
                 .unwrap_or(u64::MAX),

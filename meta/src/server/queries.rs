@@ -14,7 +14,7 @@ use proto::{DiskId, ErrorCode, Failure, Incarnation, NodeId, wire};
 use state::features::open_put::{OpenOptions, Opened, open_put};
 use state::features::{get, list};
 use state::map::maps;
-use state::map::work::assign;
+use state::map::work::assign::{self, Attendance};
 use state::map::work::batching::Batching;
 use state::{Error, MetaState};
 
@@ -196,8 +196,13 @@ impl<E: DaemonEnv> ServerState<E> {
         let mut cursors = self.leader_state(term).searches.remove(&node).unwrap_or_default();
         let now = self.env.clock().now().since_start();
         let batching = if self.leader_state(term).batches_drops { Batching::At(now) } else { Batching::Off };
-        let taken =
-            self.read_long(|state, kv| assign::assign_work(state, kv, request, &mut cursors, batching));
+        let attendance = match self.voters_without_racks().absent() {
+            Some(_) => Attendance::VoterAbsent,
+            None => Attendance::AllVoters,
+        };
+        let taken = self.read_long(|state, kv| {
+            assign::assign_work(state, kv, request, &mut cursors, batching, attendance)
+        });
         let reply = taken.map_err(failed)?;
         if !cursors.is_empty() {
             self.leader_state(term).searches.insert(node, cursors);

@@ -2,7 +2,7 @@
 
 use proto::limits::WORK_PAGE_MAX;
 use state::features::status::left_of;
-use state::map::work::assign::Cursors;
+use state::map::work::assign::{Attendance, Cursors};
 use state::map::work::batching::Batching;
 
 use super::*;
@@ -297,9 +297,16 @@ fn what_waits_hides_nothing() {
     let take = |waiting: Vec<wire::WaitingWork>| {
         let take = wire::TakeWork { node, limit: 2, waiting };
         let rows = cluster.pending.over(&cluster.kv);
-        assign::assign_work(&cluster.state, &rows, &take, &mut Cursors::default(), Batching::Off)
-            .unwrap()
-            .fills
+        assign::assign_work(
+            &cluster.state,
+            &rows,
+            &take,
+            &mut Cursors::default(),
+            Batching::Off,
+            Attendance::AllVoters,
+        )
+        .unwrap()
+        .fills
     };
     let first = take(Vec::new()).remove(0);
     let group = first.placement.unwrap().group;

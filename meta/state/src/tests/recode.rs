@@ -12,6 +12,8 @@ use crate::checks::snapshot::Comparison;
 use crate::guards::drops::confirm_drops;
 use crate::map::forwarding::key_of;
 use crate::map::swaps;
+use crate::map::work::assign::{Attendance, Cursors, assign_work};
+use crate::map::work::batching::Batching;
 
 const LENGTH: u64 = 1 << 20;
 
@@ -457,4 +459,56 @@ fn only_a_swap_adds_a_new_extent() {
         commit.extents[0].id = ExtentId::of_recoding(Timestamp::from_millis(cluster.now_ms), 1).to_wire();
         cluster.refused(Action::CommitObject(commit), ErrorCode::InvalidRequest, "reserved for recodings");
     }
+}
+
+/// While a voter is absent, no node is offered a drop that it could not confirm. Later requests find the other drops behind any
+/// number of these.
+#[test]
+fn drops_that_need_an_absent_voter_hide_no_others() {
+    let (mut cluster, old) = recoding();
+    cluster.ask_for(Change::GraceMs(0));
+    let (_, release) = cluster.swap(&old, "wide");
+    let mut commit = cluster.extents("marked", &[LENGTH; 2000]).unwrap();
+    for (number, extent) in (0..).zip(&mut commit.extents) {
+        extent.id = ExtentId::of_recoding(Timestamp::from_millis(cluster.now_ms), number).to_wire();
+    }
+    cluster.commit(commit);
+    cluster.pass(RECODE_KEEP_MS);
+    cluster.keep_backups("here", u64::MAX);
+    cluster.done(release);
+    let commit = cluster.extents("plain", &[LENGTH; 20]).unwrap();
+    let mut plain = BTreeSet::new();
+    for extent in &commit.extents {
+        plain.extend((0..3).map(|slot| (extent.id.clone(), slot)));
+    }
+    cluster.commit(commit);
+    cluster.remove("marked");
+    cluster.remove("plain");
+    cluster.pass(1);
+    cluster.pass(1);
+    assert_eq!(cluster.state.totals().garbage_extents, 2021);
+
+    let rows = cluster.all_rows();
+    let offered = |requests: usize| {
+        let mut drops = Vec::new();
+        for node in 1..=4 {
+            let take = wire::TakeWork { node, ..Default::default() };
+            let mut cursors = Cursors::default();
+            for _ in 0..requests {
+                let work = assign_work(
+                    &cluster.state,
+                    &rows,
+                    &take,
+                    &mut cursors,
+                    Batching::Off,
+                    Attendance::VoterAbsent,
+                );
+                drops.extend(work.unwrap().drops);
+            }
+        }
+        BTreeSet::from_iter(drops.into_iter().map(|drop| (drop.extent, drop.slot)))
+    };
+    assert!(offered(1).len() < plain.len(), "one request has read all rows");
+    assert_eq!(offered(20), plain);
+    assert!(!cluster.take(1, 9).drops.is_empty());
 }

@@ -15,7 +15,7 @@ use meta::state::db::tables;
 use meta::state::features::can_stop::{self, ReportedDisks};
 use meta::state::features::status;
 use meta::state::map::maintenance;
-use meta::state::map::work::assign::{Cursors, assign_work};
+use meta::state::map::work::assign::{Attendance, Cursors, assign_work};
 use meta::state::map::work::batching::Batching;
 use meta::state::{Error, MetaState, Pending};
 use placement::Node;
@@ -178,7 +178,7 @@ fn ask(machine: &MetaState, rows: &ScratchKv, draws: &Stream) -> Result<(), Erro
         let (take, mut cursors) =
             (wire::TakeWork { node: node.0, limit, waiting: Vec::new() }, Cursors::default());
         for _ in 0..PAGES {
-            assign_work(machine, rows, &take, &mut cursors, Batching::Off)?;
+            assign_work(machine, rows, &take, &mut cursors, Batching::Off, Attendance::AllVoters)?;
         }
     }
     let nodes: Vec<&Node> = machine.map().nodes().values().collect();

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, Row, StorageError, Table};
 use placement::{Group, Health, Slot, SlotState, slot_bit};
 use proto::limits::{WAITING_MAX, WORK_PAGE_MAX};
-use proto::{DiskId, GroupId, NodeId, SlotIndex, wire};
+use proto::{DiskId, ExtentId, GroupId, NodeId, SlotIndex, wire};
 
 use crate::db::error::{Result, corrupt};
 use crate::db::pages::page_limit;
@@ -22,11 +22,27 @@ use crate::map::{MapLayer, known_node, wrong_map};
 /// The next search continues behind these rows.
 const ROWS_PER_GROUP_MAX: usize = 4096;
 const CHUNK: usize = 256;
+/// Drops of one disk that a request passes over because a voter is absent. They pile up for as long as it is, and the node asks
+/// with each heartbeat. The groups take turns, so that later requests find the other drops.
+const HELD_BACK_MAX: usize = 256;
+
+/// Whether all voters can confirm drops now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Attendance {
+    /// They can.
+    AllVoters,
+    /// Nodes cannot drop the extents of recodings. Offers of them would only keep other drops off the page.
+    VoterAbsent,
+}
 
 /// The places at which searches stopped among rows that are the work of other disks, such as a disk that is down and leaves its
-/// deletions undone. It does no harm to lose them: the searches then start over.
+/// deletions undone, or among drops that wait for a voter. It does no harm to lose them: the searches then start over.
 #[derive(Clone, Debug, Default)]
-pub struct Cursors(BTreeMap<Queue, Bytes>);
+pub struct Cursors {
+    rows: BTreeMap<Queue, Bytes>,
+    /// By disk: the group with which requests begin since one has reached [`HELD_BACK_MAX`].
+    groups: BTreeMap<DiskId, GroupId>,
+}
 
 /// Work that a node postpones: extents, or whole slots when the extent is empty.
 type Waiting = BTreeSet<(DiskId, GroupId, Bytes)>;
@@ -37,15 +53,16 @@ type Queue = (Table, DiskId, GroupId);
 impl Cursors {
     /// True when no search stopped early.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.rows.is_empty() && self.groups.is_empty()
     }
 
     fn forget_done(&mut self, state: &MapLayer) {
         let drops = |disk, group| state.work().drops(disk).any(|(other, _)| other == group);
-        self.0.retain(|(table, disk, group), _| match *table {
+        self.rows.retain(|(table, disk, group), _| match *table {
             t::GARBAGE => drops(*disk, *group),
             _ => state.work().misses(*disk, *group),
         });
+        self.groups.retain(|disk, _| state.work().drops(*disk).next().is_some());
     }
 }
 
@@ -61,7 +78,7 @@ pub fn has_work(state: &MapLayer, node: NodeId) -> bool {
 /// disk for the other disks. Repairs are sorted by the number of failures that their group still tolerates, the lowest first.
 ///
 /// `cursors` are those of the node's previous request. The reply leaves out work that the node postpones, slots whose move is
-/// paused, drops of whole slots whose new disk is not whole yet, and drops that `batching` holds back.
+/// paused, drops of whole slots whose new disk is not whole yet, and drops that `batching` or `attendance` holds back.
 ///
 /// Fills without `k` readable slots come behind the other fills and the rebuilds of all disks. They succeed only where a shard
 /// was taken for lost and is whole all the same.
@@ -75,6 +92,7 @@ pub fn assign_work(
     request: &wire::TakeWork,
     cursors: &mut Cursors,
     batching: Batching,
+    attendance: Attendance,
 ) -> Result<wire::TakeWorkReply> {
     let node = NodeId(request.node);
     known_node(state, node)?;
@@ -105,7 +123,7 @@ pub fn assign_work(
     let disks = least_first(state, node, |disk| due(disk).map(|(_, count)| count).sum());
     let left = left.saturating_sub(reply.fills.len());
     share_out(disks, left, &mut reply.drops, |disk, limit, drops| {
-        take_drops(state, kv, disk, due(disk), limit, cursors, drops)
+        take_drops(state, kv, disk, due(disk), limit, (cursors, attendance), drops)
     })?;
     Ok(reply)
 }
@@ -305,10 +323,16 @@ fn take_drops(
     disk: DiskId,
     groups: impl Iterator<Item = (GroupId, u64)>,
     limit: usize,
-    cursors: &mut Cursors,
+    (cursors, attendance): (&mut Cursors, Attendance),
     drops: &mut Vec<wire::DropExtent>,
 ) -> Result<()> {
-    for (id, count) in groups {
+    let mut groups = Vec::from_iter(groups);
+    if let Some(first) = cursors.groups.get(&disk) {
+        let passed = groups.partition_point(|(id, _)| id < first);
+        groups.rotate_left(passed);
+    }
+    let mut held_back = 0;
+    for (place, (id, count)) in groups.into_iter().enumerate() {
         if drops.len() >= limit {
             break;
         }
@@ -325,6 +349,10 @@ fn take_drops(
                 if whole && !state.may_drop_slot(kv, group, index)? || state.may_become_successor(extent) {
                     continue;
                 }
+                if attendance == Attendance::VoterAbsent && needs_all_voters(state, kv, &key, extent)? {
+                    held_back += 1;
+                    continue;
+                }
                 drops.push(wire::DropExtent {
                     group: group.0,
                     extent: if whole { Bytes::new() } else { extent.to_wire() },
@@ -333,10 +361,25 @@ fn take_drops(
                     epoch: if whole { group_of(state, group)?.epoch.0 } else { 0 },
                 });
             }
+            if held_back >= HELD_BACK_MAX {
+                search.stop_at(key);
+                break;
+            }
+        }
+        if held_back >= HELD_BACK_MAX {
+            // A group that has got only the rest of this request comes first in the next one.
+            let next = if place == 0 { GroupId(id.0.saturating_add(1)) } else { id };
+            cursors.groups.insert(disk, next);
+            break;
         }
     }
     drops.truncate(limit);
     Ok(())
+}
+
+/// Whether the garbage with this key is a new or a released extent of a recoding.
+fn needs_all_voters(state: &MapLayer, kv: &dyn KvRead, key: &[u8], extent: ExtentId) -> Result<bool> {
+    Ok(extent.is_of_recoding() || state.forwarding(kv, key)?.is_some())
 }
 
 fn group_of(state: &MapLayer, group: GroupId) -> Result<&Group, StorageError> {
@@ -360,7 +403,7 @@ struct Search<'a> {
 impl<'a> Search<'a> {
     fn new(kv: &'a dyn KvRead, cursors: &'a mut Cursors, place: Queue, count: u64) -> Self {
         let all = t::rows_of(place.2.0);
-        let (range, around) = match cursors.0.get(&place) {
+        let (range, around) = match cursors.rows.get(&place) {
             None => (all, None),
             Some(last) => {
                 let behind = all.clone().after(last);
@@ -384,6 +427,11 @@ impl<'a> Search<'a> {
         self.left_to_find = self.left_to_find.saturating_sub(1);
     }
 
+    /// Lets the next search begin behind this row.
+    fn stop_at(&mut self, key: Bytes) {
+        self.cursors.rows.insert(self.place, key);
+    }
+
     /// The next row. As long as searches find all their rows, they begin at the same place, so unfinished work is found again.
     fn next(&mut self) -> Result<Option<Row>, StorageError> {
         if self.left_to_find == 0 || self.left_to_read == 0 {
@@ -397,7 +445,7 @@ impl<'a> Search<'a> {
         if self.left_to_read == 0
             && let Some((last, _)) = &row
         {
-            self.cursors.0.insert(self.place, last.clone());
+            self.stop_at(last.clone());
         }
         Ok(row)
     }

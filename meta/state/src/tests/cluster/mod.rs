@@ -44,7 +44,7 @@ use state::db::pending::Pending;
 use state::db::tables;
 use state::features::can_stop::{ReportedDisks, obstacles};
 use state::features::open_put::{OpenOptions, Opened, open_put};
-use state::map::work::assign::{self, Cursors};
+use state::map::work::assign::{self, Attendance, Cursors};
 use state::map::work::batching::Batching;
 use wire::command::Action;
 use wire::outcome::Outcome;
@@ -275,7 +275,15 @@ impl Cluster {
     /// The next work of a node.
     pub(crate) fn take_behind(&self, node: u32, limit: u32, cursors: &mut Cursors) -> wire::TakeWorkReply {
         let take = wire::TakeWork { node, limit, ..Default::default() };
-        assign::assign_work(&self.state, &self.pending.over(&self.kv), &take, cursors, Batching::Off).unwrap()
+        assign::assign_work(
+            &self.state,
+            &self.pending.over(&self.kv),
+            &take,
+            cursors,
+            Batching::Off,
+            Attendance::AllVoters,
+        )
+        .unwrap()
     }
 
     /// Does all work that a node is given, until there is none. Returns the number of pieces.
