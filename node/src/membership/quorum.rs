@@ -2,6 +2,10 @@
 //!
 //! Each server answers from its own state. The node keeps the voters in its store `voters`, so that no server can claim to be
 //! the only one.
+//!
+//! The extents of recodings need the word of all voters. A leader can show its followers different logs, and operators may later go
+//! on with the state of either one. With majorities, the leader could free the old extent with one follower, and the new extents
+//! with the other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,9 +29,18 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Voters = BTreeSet<u64>;
 
-/// The answer of a majority about some extents.
+/// The answer of the voters about one extent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Needed {
+    /// Only this many stripes are needed.
+    Final(u32),
+    /// A majority has answered, and none of these voters needs more stripes. But the extent needs the word of all voters.
+    AwaitsVoter(u32),
+}
+
+/// The answers of the voters about some extents.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Confirmed(BTreeMap<(GroupId, ExtentId), u32>);
+pub(crate) struct Confirmed(BTreeMap<(GroupId, ExtentId), Needed>);
 
 impl Confirmed {
     /// Whether no object needs the extent.
@@ -37,15 +50,21 @@ impl Confirmed {
 
     /// Whether no object needs this stripe of the extent, or any later one.
     pub(crate) fn frees_stripe(&self, group: GroupId, extent: ExtentId, stripe: StripeIndex) -> bool {
-        self.0.get(&(group, extent)).is_some_and(|needed| stripe.0 >= *needed)
+        matches!(self.0.get(&(group, extent)), Some(Needed::Final(stripes)) if stripe.0 >= *stripes)
+    }
+
+    /// Whether the stripe stays only because a voter has not answered.
+    pub(crate) fn awaits_voter(&self, group: GroupId, extent: ExtentId, stripe: StripeIndex) -> bool {
+        matches!(self.0.get(&(group, extent)), Some(Needed::AwaitsVoter(stripes)) if stripe.0 >= *stripes)
     }
 }
 
-/// The failure of a drop that a majority has not confirmed.
+/// The failure of a drop that the voters have not confirmed.
 pub(crate) fn unconfirmed() -> Failure {
     Failure::new(
         ErrorCode::Unavailable,
-        "no majority of the metadata servers confirms that the shards may be dropped; does node.metas list today's servers?",
+        "too few metadata servers confirm that the shards may be dropped: that takes a majority, and all voters for the \
+         shards of a recoding; does node.metas list today's servers?",
     )
 }
 
@@ -64,17 +83,20 @@ impl<E: DaemonEnv> Membership<E> {
         self.local.required() >= Level::PROTECTION || !self.voters(None).await.is_empty()
     }
 
-    /// Asks which stripes of the extents are needed. All are, unless a majority says otherwise.
+    /// Asks which stripes of the extents are needed. All are, unless enough voters say otherwise.
     pub(crate) async fn confirm(&self, extents: Vec<(GroupId, ExtentId)>) -> Confirmed {
         let mut confirmed = Confirmed::default();
         for page in extents.chunks(WORK_PAGE_MAX) {
-            let needed = if self.needs_quorum().await {
-                let (answers, voters) = self.ask_all(page).await;
-                (0..page.len()).map_while(|place| answers.needed(&voters, place)).collect()
-            } else {
-                vec![0; page.len()]
-            };
-            confirmed.0.extend(page.iter().copied().zip(needed));
+            if !self.needs_quorum().await {
+                confirmed.0.extend(page.iter().map(|name| (*name, Needed::Final(0))));
+                continue;
+            }
+            let (answers, voters) = self.ask_all(page).await;
+            for (place, &(group, extent)) in (0..).zip(page) {
+                if let Some(needed) = answers.needed(&voters, place, extent) {
+                    confirmed.0.insert((group, extent), needed);
+                }
+            }
         }
         confirmed
     }
@@ -112,7 +134,7 @@ impl<E: DaemonEnv> Membership<E> {
             });
         }
         let (mut answers, mut ids) = (Answers::default(), BTreeMap::new());
-        while !answers.agree(&known)
+        while !answers.agree(&known, extents)
             && let Some(answer) = asked.next().await
         {
             let Some((address, id, reply)) = answer else { continue };
@@ -174,6 +196,36 @@ async fn synchronize(stores: &impl Kvs, ids: &mut Voters) -> Result<(), StorageE
     store.flush().await
 }
 
+/// The answer of one voter about one extent.
+#[derive(PartialEq, Eq)]
+enum Vote<'a> {
+    /// The voter needs this many stripes.
+    Stripes(u32),
+    /// The successors in this forwarding row have the bytes.
+    Released(&'a [u8]),
+    /// The voter has no row of this new extent of a recoding, and accepts no swap for it any more.
+    NoSwap,
+}
+
+impl<'a> Vote<'a> {
+    fn of(reply: &'a wire::ConfirmDropsReply, place: u32) -> Option<Self> {
+        match reply.successors.get(&place) {
+            Some(row) if row.is_empty() => Some(Self::NoSwap),
+            Some(row) => Some(Self::Released(row)),
+            None => reply.stripes_needed.get(usize::try_from(place).ok()?).copied().map(Self::Stripes),
+        }
+    }
+
+    /// The stripes that this voter needs, whatever the other voters say.
+    fn stripes(&self) -> u32 {
+        match self {
+            Self::Stripes(stripes) => *stripes,
+            Self::Released(_) => u32::MAX,
+            Self::NoSwap => 0,
+        }
+    }
+}
+
 /// The answers to one question, by server.
 #[derive(Default)]
 pub(super) struct Answers(BTreeMap<u64, wire::ConfirmDropsReply>);
@@ -184,31 +236,31 @@ impl Answers {
     }
 
     /// Whether enough servers have given the same answer, with the same voters, so that there is no need to wait for more.
-    fn agree(&self, voters: &Voters) -> bool {
+    fn agree(&self, voters: &Voters, extents: &[(GroupId, ExtentId)]) -> bool {
+        let has_new_extent = extents.iter().any(|(_, extent)| extent.is_of_recoding());
         let is_shared = |reply: &wire::ConfirmDropsReply| {
-            let needed = if reply.successors.is_empty() { voters.len() / 2 + 1 } else { voters.len() };
+            let needs_all = has_new_extent || !reply.successors.is_empty();
+            let needed = if needs_all { voters.len() } else { voters.len() / 2 + 1 };
             self.of(voters).filter(|other| *other == reply).count() >= needed
         };
         self.of(voters).any(|reply| reply.voters.iter().eq(voters) && is_shared(reply))
     }
 
-    /// The fewest stripes of an extent that are enough for a majority.
-    ///
-    /// The old extent of a recoding goes only if all voters name the same successors. A leader can show its followers different
-    /// logs. It could then free the old extent with one follower, and the new extents with the other. For the same reason, an orphaned
-    /// new extent goes only if all voters send an empty row.
-    fn needed(&self, voters: &Voters, place: usize) -> Option<u32> {
-        let named = Vec::from_iter(
-            self.of(voters).filter_map(|reply| reply.successors.get(&u32::try_from(place).ok()?)),
-        );
-        if named.first().is_some_and(|first| named.iter().filter(|row| *row == first).count() == voters.len())
-        {
-            return Some(0);
-        }
-        let mut needed: Vec<u32> =
-            self.of(voters).filter_map(|reply| reply.stripes_needed.get(place).copied()).collect();
-        needed.sort_unstable();
-        needed.get(voters.len() / 2).copied()
+    /// The stripes that are needed of the extent at this place of the question. `None` if no majority has answered.
+    fn needed(&self, voters: &Voters, place: u32, extent: ExtentId) -> Option<Needed> {
+        let votes = Vec::from_iter(self.of(voters).filter_map(|reply| Vote::of(reply, place)));
+        let mut stripes = Vec::from_iter(votes.iter().map(Vote::stripes));
+        stripes.sort_unstable();
+        let of_majority = *stripes.get(voters.len() / 2)?;
+        let of_all = if matches!(votes[0], Vote::Released(_)) && votes.iter().all(|vote| *vote == votes[0]) {
+            0
+        } else if extent.is_of_recoding() {
+            // One voter may have the swap, while the leader has given another one this id as garbage, or with a shorter length.
+            *stripes.last()?
+        } else {
+            return Some(Needed::Final(of_majority));
+        };
+        Some(if votes.len() == voters.len() { Needed::Final(of_all) } else { Needed::AwaitsVoter(of_all) })
     }
 
     /// The voters that replace the `known` ones. `configured` are the servers of the configuration, if all have answered.
@@ -238,6 +290,9 @@ impl Answers {
 mod tests {
     use super::*;
 
+    /// An extent of a client.
+    const OLD: ExtentId = ExtentId(1);
+
     fn answers(all: &[(u64, &[u64], u32)]) -> Answers {
         Answers(
             all.iter()
@@ -259,13 +314,16 @@ mod tests {
     #[test]
     fn a_majority_decides() {
         let needed = |all: &[(u64, u32)]| {
-            answers(&all.iter().map(|(id, needed)| (*id, &[][..], *needed)).collect::<Vec<_>>())
-                .needed(&[1, 2, 3].into(), 0)
+            answers(&all.iter().map(|(id, needed)| (*id, &[][..], *needed)).collect::<Vec<_>>()).needed(
+                &[1, 2, 3].into(),
+                0,
+                OLD,
+            )
         };
         assert_eq!(needed(&[(1, 0), (9, 0)]), None);
-        assert_eq!(needed(&[(1, 0), (2, 5)]), Some(5));
-        assert_eq!(needed(&[(1, 0), (2, 5), (3, u32::MAX)]), Some(5));
-        assert_eq!(needed(&[(1, 0), (2, 0), (3, u32::MAX)]), Some(0));
+        assert_eq!(needed(&[(1, 0), (2, 5)]), Some(Needed::Final(5)));
+        assert_eq!(needed(&[(1, 0), (2, 5), (3, u32::MAX)]), Some(Needed::Final(5)));
+        assert_eq!(needed(&[(1, 0), (2, 0), (3, u32::MAX)]), Some(Needed::Final(0)));
     }
 
     /// A majority does not free the old extent of a recoding, and neither do voters that name different successors.
@@ -286,10 +344,52 @@ mod tests {
             };
             let answers = Answers((1..).zip(rows.iter().map(reply)).collect());
             assert_eq!(
-                (answers.needed(&voters, 0) == Some(0), answers.agree(&voters)),
+                (
+                    answers.needed(&voters, 0, OLD) == Some(Needed::Final(0)),
+                    answers.agree(&voters, &[(GroupId(1), OLD)])
+                ),
                 (is_free, is_free),
                 "{rows:?}"
             );
+        }
+    }
+
+    /// A new extent of a recoding keeps each stripe that any voter needs. Voters that lag need not have the same reason to free it.
+    #[test]
+    fn new_extents_need_all_voters() {
+        use Needed::{AwaitsVoter, Final};
+        use Vote::{NoSwap, Released, Stripes};
+        let voters = [1, 2, 3].into();
+        let new = ExtentId::of_recoding(proto::Timestamp::from_millis(1), 1);
+        let reply = |vote: &Vote<'_>| {
+            let (stripes, row) = match *vote {
+                Stripes(stripes) => (stripes, None),
+                Released(row) => (u32::MAX, Some(row.to_vec())),
+                NoSwap => (u32::MAX, Some(Vec::new())),
+            };
+            wire::ConfirmDropsReply {
+                stripes_needed: vec![stripes],
+                voters: vec![1, 2, 3],
+                successors: row.into_iter().map(|row| (0, row.into())).collect(),
+                ..Default::default()
+            }
+        };
+        let cases: [(&[Vote<'_>], _); 10] = [
+            (&[Stripes(0), Stripes(0), Stripes(0)], Some(Final(0))),
+            (&[Stripes(0), NoSwap, NoSwap], Some(Final(0))),
+            (&[Released(b"a"), Released(b"a"), Released(b"a")], Some(Final(0))),
+            (&[Stripes(0), Stripes(0), Stripes(5)], Some(Final(5))),
+            (&[Stripes(1), Stripes(1), Stripes(5)], Some(Final(5))),
+            (&[NoSwap, NoSwap, Stripes(5)], Some(Final(5))),
+            (&[Stripes(0), NoSwap, Released(b"a")], Some(Final(u32::MAX))),
+            (&[Stripes(0), Stripes(0)], Some(AwaitsVoter(0))),
+            (&[Released(b"a"), Released(b"a")], Some(AwaitsVoter(0))),
+            (&[Stripes(0)], None),
+        ];
+        for (case, (votes, expected)) in cases.into_iter().enumerate() {
+            let answers = Answers((1..).zip(votes.iter().map(reply)).collect());
+            assert_eq!(answers.needed(&voters, 0, new), expected, "case {case}");
+            assert!(votes.len() == 3 || !answers.agree(&voters, &[(GroupId(1), new)]), "case {case}");
         }
     }
 

@@ -13,6 +13,9 @@ use crate::guards::GuardLayer;
 /// The stripes of each extent that are needed. The state may be old: an extent that it releases is released in every later
 /// state, since deleted extents never return and no grant becomes valid again.
 ///
+/// That does not hold across the different logs of a compromised leader. So a node takes the answers about a new extent of a
+/// recoding from all voters, which it can tell by the id.
+///
 /// # Errors
 ///
 /// `InvalidRequest`; `Unavailable` before protection has begun; those of the store.

@@ -20,6 +20,7 @@
 
 mod compare;
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,6 +112,7 @@ pub(crate) struct Pass<'a, E: DaemonEnv> {
 
 /// The result of comparing one page.
 pub(crate) struct Page {
+    /// The time of the answer, or the start of the lease of the oldest unneeded extent that had to stay.
     as_of: Timestamp,
     /// The next page begins behind this extent; `None` after the last page.
     pub(crate) next_after: Option<ExtentId>,
@@ -196,7 +198,7 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
         Ok(groups)
     }
 
-    /// Compares one group, page by page. Returns the earliest time of an answer, or `None` when no answer was needed.
+    /// Compares one group, page by page. Returns the earliest time of a page, or `None` when no answer was needed.
     /// With `asks`, the group is compared even if the disk has no shard from `floor` on, since a crash may have taken them.
     async fn group(
         &mut self,
@@ -205,11 +207,10 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
         asks: bool,
     ) -> Result<Option<Timestamp>, Failure> {
         let mut after = ExtentId::new(floor, 0).0.checked_sub(1).map(ExtentId);
-        let mut as_of = None;
+        let mut as_of = None::<Timestamp>;
         while asks && as_of.is_none() || !self.store.held(group, after, LAST, 1)?.0.is_empty() {
             let page = self.page(group, after).await?;
-            // The time of the answers falls only on the word of operators, so the first answer is the earliest.
-            as_of = as_of.or(Some(page.as_of));
+            as_of = Some(as_of.map_or(page.as_of, |earlier| earlier.min(page.as_of)));
             if page.next_after.is_none() {
                 break;
             }
@@ -262,26 +263,31 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
             let through = answer.through;
             answer.extents.retain(|extent, _| *extent <= through);
         }
-        self.drop_unneeded(group, &before, &answer).await?;
+        let postponed = self.drop_unneeded(group, &before, &answer).await?;
         self.report_strays(group, &before, &answer).await?;
         if self.reads {
             self.check_epoch(group, &answer)?;
         }
         let to_verify = self.settle(group, after, &answer).await?;
         let next_after = Some(answer.through).filter(|through| *through < LAST);
-        Ok(Page { as_of: answer.as_of, next_after, to_verify })
+        // The next search has to meet the postponed extents again.
+        let as_of = postponed.iter().map(|extent| extent.granted()).fold(answer.as_of, Timestamp::min);
+        Ok(Page { as_of, next_after, to_verify })
     }
 
-    /// Drops orphaned shards and those behind the end of their extent, if a majority confirms the leader's answer.
+    /// Drops orphaned shards and those behind the end of their extent, if the voters confirm the leader's answer.
+    ///
+    /// Returns the extents of recodings that stay until an absent voter answers. They are no reason to give up the page: lost shards
+    /// have to be found in that time, too.
     async fn drop_unneeded(
         &mut self,
         group: GroupId,
         before: &[Held],
         answer: &Answer,
-    ) -> Result<(), Failure> {
+    ) -> Result<BTreeSet<ExtentId>, Failure> {
         let membership = &self.node.membership;
-        let orphans = compare::orphans(before, answer);
-        let superfluous = membership
+        let mut orphans = compare::orphans(before, answer);
+        let mut superfluous = membership
             .placement(group)
             .map(|placement| compare::superfluous(group, before, answer, placement.geometry))
             .unwrap_or_default();
@@ -290,9 +296,16 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
             orphaned.chain(superfluous.iter().map(|name| (name.extent, name.stripe))).collect();
         let confirmed =
             membership.confirm(stripes.iter().map(|(extent, _)| (group, *extent)).collect()).await;
-        if !stripes.into_iter().all(|(extent, stripe)| confirmed.frees_stripe(group, extent, stripe)) {
-            return Err(unconfirmed());
+        let mut postponed = BTreeSet::new();
+        for (extent, stripe) in stripes {
+            if confirmed.awaits_voter(group, extent, stripe) {
+                postponed.insert(extent);
+            } else if !confirmed.frees_stripe(group, extent, stripe) {
+                return Err(unconfirmed());
+            }
         }
+        orphans.retain(|(extent, _)| !postponed.contains(extent));
+        superfluous.retain(|name| !postponed.contains(&name.extent));
         for (extent, slot) in orphans {
             let Removed { shards, bytes } = *self.store.delete_extent(group, extent, slot).await?.get();
             debug!(disk = %self.disk, %group, %extent, %slot, shards, "orphaned extent dropped");
@@ -305,7 +318,7 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
             self.removed.shards += shards;
             self.removed.bytes += bytes;
         }
-        Ok(())
+        Ok(postponed)
     }
 
     /// An extent that is committed in another epoch than the node knows cannot be judged, and must not count as read.
