@@ -153,7 +153,12 @@ fn contents_of(state: &SiteLayer, groups: &[Group]) -> Option<String> {
     };
     let moving = groups.iter().flat_map(|group| &group.slots).find(|slot| slot.state != SlotState::Whole);
     let disk = moving.map(|slot| slot.disk).or_else(|| state.map().disks().keys().copied().find(drops))?;
+    let voters = if state.totals.has_recoded {
+        ". Recoded shards go only while all metadata servers answer"
+    } else {
+        ""
+    };
     Some(format!(
-        "disk {disk} still has to receive or to drop some of its slots. Wait, or replace that disk if it is lost"
+        "disk {disk} still has to receive or to drop some of its slots. Wait, or replace that disk if it is lost{voters}"
     ))
 }
