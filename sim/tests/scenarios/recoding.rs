@@ -1,5 +1,6 @@
 //! Recodings from 4 + 2 to 3 + 2, whose stripes end at other bytes.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,16 +11,19 @@ use env::{KvRead, Order};
 use meta::state::db::tables;
 use proto::prost::Message;
 use proto::wire::change_request::Change;
+use proto::wire::command::Action;
+use proto::wire::entry::Payload;
 use proto::wire::request::Call;
-use proto::{ErrorCode, wire};
+use proto::wire::response::Result as Reply;
+use proto::{CommandId, ErrorCode, ExtentId, Level, Timestamp, frame, wire};
 use sim::checkers::recoding::salvage;
-use sim::world::cluster::{Cluster, PROFILE};
+use sim::world::cluster::{BUCKET, Cluster, PROFILE, TENANT};
 use sim::world::oracle;
 use sim::world::plan::{NodePlan, Plan};
 use simhost::net::{Link, Sent, Tap, Verdict};
-use simhost::{Death, SimEnv};
+use simhost::{Death, HostId, SimEnv};
 
-use super::{restores, scenario, small};
+use super::{restores, scenario, scenario_at, small};
 
 const SECOND: Duration = Duration::from_secs(1);
 const STRIPE: usize = 4 << 16;
@@ -90,6 +94,18 @@ fn old_shards(cluster: &Cluster) -> usize {
         .count()
 }
 
+fn new_shards(cluster: &Cluster) -> usize {
+    let disks = oracle::disks(cluster);
+    disks.by_uuid.values().flat_map(|disk| disk.shards.keys()).filter(|it| it.extent.is_of_recoding()).count()
+}
+
+async fn end_leases(cluster: &Cluster) {
+    for _ in 0..2 {
+        sim::faults::leap(cluster);
+        cluster.world.sleep(10 * SECOND).await;
+    }
+}
+
 /// The old shards wait for a backup and for each voter. A get that began before the recoding goes on in the middle of a new stripe.
 /// Bare disks have all objects at each step, and a proof names the object of a new extent.
 #[test]
@@ -119,10 +135,7 @@ fn a_profile_is_emptied_and_removed() {
 
         let name = PROFILE.parse().unwrap();
         assert_eq!(admin.delete_profile(&name).await.unwrap_err().code(), Some(ErrorCode::NotEmpty));
-        for _ in 0..2 {
-            sim::faults::leap(cluster);
-            world.sleep(10 * SECOND).await;
-        }
+        end_leases(cluster).await;
         assert_eq!(admin.tasks().await.unwrap().tasks[0].state(), wire::TaskState::Done);
         admin.delete_profile(&name).await.unwrap();
 
@@ -271,6 +284,177 @@ fn nodes_ask_each_voter() {
     });
 }
 
+/// The length of a stripe of the new code.
+const NEW_STRIPE: u64 = 3 << 16;
+
+/// A compromised leader that shows a swap to only one follower. The other follower gets a commit instead, which makes the first
+/// stripe of the new extent a part of an upload. The leader then tells the nodes the same as that follower.
+struct ForkingLeader {
+    leader: HostId,
+    misled: HostId,
+    upload: Bytes,
+    /// The stripes of the new extent that the misled follower needs: 1, or 0 after the upload is aborted.
+    stripes: u32,
+    /// The misled follower has given a node this answer.
+    has_accomplice: AtomicBool,
+}
+
+impl ForkingLeader {
+    fn replace_swap(&self, command: &mut wire::Command) {
+        let Some(Action::SwapExtents(signed)) = &command.action else { return };
+        let batch = wire::Swaps::decode(signed.swaps.clone()).unwrap();
+        let new = &batch.swaps[0].new[0];
+        let epoch = batch.group(new.group).unwrap().epoch;
+        let extent =
+            wire::Extent { id: new.id.clone(), group: new.group, epoch, length: NEW_STRIPE, missing: 0 };
+        command.action = Some(Action::CommitObject(wire::CommitObject {
+            tenant: TENANT.into(),
+            bucket: BUCKET.into(),
+            key: "invented".into(),
+            command_id: CommandId::new(Timestamp::from_millis(command.proposed_ms), 1).to_wire(),
+            size: NEW_STRIPE,
+            extents: vec![extent],
+            part: Some(wire::PartOf { upload: self.upload.clone(), number: 1 }),
+            ..Default::default()
+        }));
+    }
+
+    fn fork_log(&self, mut request: wire::Request) -> Option<Bytes> {
+        let Some(Call::RaftAppend(append)) = &mut request.call else { return None };
+        for entry in &mut append.entries {
+            if let Some(Payload::Command(bytes)) = &mut entry.payload {
+                let mut command = wire::Command::decode(bytes.clone()).unwrap();
+                self.replace_swap(&mut command);
+                command.following.iter_mut().for_each(|next| self.replace_swap(next));
+                *bytes = command.encode_to_vec().into();
+            }
+        }
+        frame::encode(&request).ok()
+    }
+
+    fn lie_to_node(&self, mut response: wire::Response) -> Option<Bytes> {
+        match response.result.as_mut()? {
+            Reply::ListGroupExtents(page) => {
+                for extent in &mut page.extents {
+                    if ExtentId::from_wire(&extent.id).unwrap().is_of_recoding() {
+                        extent.length = u64::from(self.stripes) * NEW_STRIPE;
+                    }
+                }
+                page.extents.retain(|extent| extent.length > 0);
+            }
+            Reply::ConfirmDrops(reply) => reply.stripes_needed.fill(self.stripes),
+            _ => return None,
+        }
+        frame::encode(&response).ok()
+    }
+
+    fn change(&self, sent: Sent<'_>) -> Option<Bytes> {
+        if sent.index > 0 || sent.bytes.len() < frame::LENGTH_BYTES {
+            return None;
+        }
+        let message = sent.bytes.slice(frame::LENGTH_BYTES..);
+        if sent.opener {
+            return if sent.to == self.misled { self.fork_log(frame::decode(message).ok()?) } else { None };
+        }
+        let response: wire::Response = frame::decode(message).ok()?;
+        if sent.from == self.misled
+            && let Some(Reply::ConfirmDrops(reply)) = &response.result
+            && reply.stripes_needed == [self.stripes]
+        {
+            self.has_accomplice.store(true, Ordering::Relaxed);
+        }
+        if sent.from == self.leader { self.lie_to_node(response) } else { None }
+    }
+}
+
+impl Tap for ForkingLeader {
+    fn message(&self, sent: Sent<'_>) -> Verdict {
+        self.change(sent).map_or(Verdict::Pass, Verdict::Replace)
+    }
+}
+
+/// Plays the attack of a [`ForkingLeader`] at level 4, whose servers accept the invented commit.
+fn fork_a_swap(stripes: u32) {
+    let mut plan = plan(64 << 20);
+    plan.tunables.orphan_period = 5 * SECOND;
+    scenario_at(Level::RECODING, 900 * SECOND, plan, async |cluster, world| {
+        fill(cluster, [6 << 16]).await;
+        let (leader, followers) = super::leader_and_followers(cluster);
+        let server = leader.server().unwrap();
+        let operator = cluster.operator().await.unwrap();
+        let create = wire::CreateUpload {
+            tenant: TENANT.into(),
+            bucket: BUCKET.into(),
+            key: "invented".into(),
+            command_id: operator.command_id(),
+            ..Default::default()
+        };
+        server.propose(Action::CreateUpload(create.clone())).await.unwrap();
+        let liar = Arc::new(ForkingLeader {
+            leader: leader.process.host().id(),
+            misled: followers[0].process.host().id(),
+            upload: create.command_id.clone(),
+            stripes,
+            has_accomplice: AtomicBool::new(false),
+        });
+        world.network().set_tap(Some(liar.clone()));
+        begin(cluster).await;
+        waits(cluster, "has made a backup", false).await;
+        if stripes == 0 {
+            let wire::CreateUpload { tenant, bucket, key, command_id: upload, .. } = create;
+            let abort = wire::AbortUpload { tenant, bucket, key, upload, command_id: operator.command_id() };
+            server.propose(Action::AbortUpload(abort)).await.unwrap();
+        }
+        end_leases(cluster).await;
+        world.sleep(60 * SECOND).await;
+        assert!(liar.has_accomplice.load(Ordering::Relaxed), "the follower was not misled");
+        assert_eq!(new_shards(cluster), 2 * 5);
+    });
+}
+
+/// The leader and one follower cannot free a new extent that only they have in the garbage.
+#[test]
+fn a_forked_log_frees_no_new_extent() {
+    fork_a_swap(0);
+}
+
+/// Neither can they free the stripes behind an end that only they know.
+#[test]
+fn a_forked_log_shortens_no_new_extent() {
+    fork_a_swap(1);
+}
+
+/// The new extents of purged objects wait for an absent voter. They hold up neither other drops nor a scrub, and go when the voter
+/// is back.
+#[test]
+fn purged_new_extents_wait_for_each_voter() {
+    scenario(plan(64 << 20), async |cluster, world| {
+        let bucket = fill(cluster, STRIPE..STRIPE + 24).await;
+        let admin = begin(cluster).await;
+        waits(cluster, "has made a backup", false).await;
+        end_leases(cluster).await;
+        fill(cluster, STRIPE + 24..STRIPE + 36).await;
+        let before = new_shards(cluster);
+        super::leader_and_followers(cluster).1[0].process.kill(Death::Process, 240 * SECOND);
+        world.sleep(5 * SECOND).await;
+        for size in STRIPE..STRIPE + 36 {
+            bucket.delete(&size.to_string().parse().unwrap(), Default::default()).await.unwrap();
+        }
+        world.sleep(90 * SECOND).await;
+        assert_eq!((old_shards(cluster), new_shards(cluster)), (0, before));
+
+        let scrub = wire::BeginTask { kind: wire::TaskKind::Scrub.into(), ..Default::default() };
+        admin.begin_task(scrub).await.unwrap();
+        world.sleep(120 * SECOND).await;
+        let tasks = admin.tasks().await.unwrap().tasks;
+        let scrub = tasks.iter().rfind(|task| task.kind() == wire::TaskKind::Scrub).unwrap();
+        assert_eq!((scrub.state(), new_shards(cluster)), (wire::TaskState::Done, before));
+
+        world.sleep(150 * SECOND).await;
+        assert_eq!((new_shards(cluster), admin.status().await.unwrap().garbage_extents), (0, 0));
+    });
+}
+
 /// The old and the new shards do not fit at once. The task stops at 75 %, puts go on, and the release makes room for the rest.
 #[test]
 fn a_recoding_waits_for_room() {
@@ -345,5 +529,29 @@ fn the_second_node_rejects_wrong_bytes() {
         assert_eq!(waits(cluster, "does not have the content", true).await.slots_done, 0);
         *writer.0.lock().unwrap() = false;
         assert_eq!(waits(cluster, "running puts", true).await.slots_done, 1);
+    });
+}
+
+/// The search for orphans passes a rejected attempt while a voter is absent, and comes back to it.
+#[test]
+fn postponed_orphans_are_found_again() {
+    let mut plan = plan(64 << 20);
+    plan.tunables.orphan_period = 5 * SECOND;
+    scenario(plan, async |cluster, world| {
+        fill(cluster, [6 << 16]).await;
+        let writer = Arc::new(FaultyWriter(true.into()));
+        world.network().set_tap(Some(writer.clone()));
+        begin(cluster).await;
+        waits(cluster, "does not have the content", true).await;
+        *writer.0.lock().unwrap() = false;
+        waits(cluster, "running puts", true).await;
+        let before = new_shards(cluster);
+        assert!(before > 2 * 5);
+        super::leader_and_followers(cluster).1[0].process.kill(Death::Process, 90 * SECOND);
+        end_leases(cluster).await;
+        world.sleep(60 * SECOND).await;
+        assert_eq!(new_shards(cluster), before);
+        world.sleep(60 * SECOND).await;
+        assert_eq!(new_shards(cluster), 2 * 5);
     });
 }

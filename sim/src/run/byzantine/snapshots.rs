@@ -7,6 +7,7 @@ use env::rpc::Target;
 use env::{Batch, DaemonEnv, Expect, KeyRange, Kv, KvRead, Kvs, Order, Table};
 use meta::raft::inspect;
 use meta::state::db::tables;
+use meta::state::map::forwarding::key_of;
 use proto::prost::Message;
 use proto::{Identity, Request, Role, Statement, frame, wire};
 use simhost::Death;
@@ -58,6 +59,19 @@ impl Rows {
         Some("exchanged successors")
     }
 
+    /// Leads a version back to its kept old extent, and makes the new extents orphans. Each extent still has one owner.
+    fn undo_swap(&mut self) -> Option<&'static str> {
+        let (key, row) = self.0.iter().find_map(|(key, value)| {
+            let row = wire::ForwardingRow::decode(value.clone()).ok()?;
+            (key.0 == tables::RECODED && row.keeps_old).then(|| (key.clone(), row))
+        })?;
+        self.0.remove(&key);
+        for successor in &row.new {
+            self.0.remove(&(tables::EXTENTS, key_of(successor).ok()?));
+        }
+        Some("an undone swap")
+    }
+
     fn clear(&mut self, tables: &[Table]) {
         self.0.retain(|(table, _), _| !tables.contains(table));
     }
@@ -85,10 +99,14 @@ impl ByzantineRun {
             .filter(|protected| protected.strict.is_some())
             .nth(2)?
             .version;
-        for state in self.honest_states().into_iter().filter(|state| state.last_version() >= first_locks) {
+        let states = self.honest_states().into_iter().filter(|state| state.last_version() >= first_locks);
+        for (place, state) in states.enumerate() {
             let mut rows = Rows::of(&state);
-            let harm =
-                if lie == Lie::Snapshot { self.falsify(&mut rows) } else { rows.exchange_successors()? };
+            let harm = match (lie, place) {
+                (Lie::Snapshot, _) => self.falsify(&mut rows),
+                (_, 0) => rows.exchange_successors()?,
+                _ => rows.undo_swap()?,
+            };
             if self.disabled_guard == Some(DisabledGuard::SnapshotUnchecked) {
                 return install(&state, rows).await;
             }
