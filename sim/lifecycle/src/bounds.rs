@@ -1,7 +1,5 @@
 //! The configurations. All features together have too many states, so each configuration combines a few of them.
 
-use crate::rules::Rule;
-
 /// The size of a cluster, and what may happen in it.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
@@ -31,8 +29,6 @@ pub struct Bounds {
     pub false_places: bool,
     /// Whether a lying leader gives its followers different logs.
     pub forks: bool,
-    /// Rules that the product lacks, and without which this configuration has a counterexample.
-    pub proposed: &'static [Rule],
 }
 
 impl Bounds {
@@ -51,7 +47,6 @@ impl Bounds {
         restores: false,
         false_places: false,
         forks: false,
-        proposed: &[],
     };
 
     pub(crate) fn has_liar(&self) -> bool {
@@ -61,7 +56,7 @@ impl Bounds {
 
 const EMPTY: Bounds = Bounds::EMPTY;
 const STORED: Bounds = Bounds { begins_with_a: true, ..EMPTY };
-const FORKED: Bounds = Bounds { forks: true, proposed: &[Rule::GarbageSuccessorNeedsAllVoters], ..STORED };
+const FORKED: Bounds = Bounds { forks: true, ..STORED };
 
 /// The configurations of the ordinary tests, with their names.
 pub const SMALL: &[(&str, Bounds)] = &[
@@ -102,15 +97,7 @@ pub const LARGE: &[(&str, Bounds)] = &[
     ("recode-fault-restore", Bounds { recodings: 1, faults: 1, restores: true, ..STORED }),
     ("recode-lie", Bounds { recodings: 1, false_places: true, ..STORED }),
     ("recode-twice-fork", Bounds { recodings: 2, ..FORKED }),
-    (
-        "recode-restore-fork",
-        Bounds {
-            recodings: 1,
-            restores: true,
-            proposed: &[Rule::GarbageSuccessorNeedsAllVoters, Rule::SnapshotKeepsSwap],
-            ..FORKED
-        },
-    ),
+    ("recode-restore-fork", Bounds { recodings: 1, restores: true, ..FORKED }),
 ];
 
 /// The configuration with this name.

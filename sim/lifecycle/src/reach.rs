@@ -5,7 +5,6 @@ use std::mem::{Discriminant, discriminant};
 use crate::bounds::Bounds;
 use crate::ids::{Extent, Group};
 use crate::metadata::Version;
-use crate::rules::Rule;
 use crate::state::{Job, Recovery, State, Writer};
 use crate::steps::{Command, Forgery, Model, Step};
 
@@ -37,12 +36,12 @@ fn is_expected(bounds: &Bounds, step: Step) -> bool {
     match step {
         // A rule refuses these steps in every state.
         Step::SignAlone(_) | Step::CompromiseWhileLagging => false,
-        Step::Apply(Command::Forge(Forgery::SnapshotWithoutSwap), _) => {
-            !bounds.proposed.contains(&Rule::SnapshotKeepsSwap)
-        }
         Step::Apply(Command::Forge(forgery), _) => !matches!(
             forgery,
-            Forgery::EarlyPurge | Forgery::SnapshotWithoutVersion | Forgery::SnapshotWithSwap(_)
+            Forgery::EarlyPurge
+                | Forgery::SnapshotWithoutVersion
+                | Forgery::SnapshotWithSwap(_)
+                | Forgery::SnapshotWithoutSwap
         ),
         Step::Refresh(_) => changes_epoch || bounds.restores,
         Step::Apply(Command::Forget(_), _) => has_garbage,

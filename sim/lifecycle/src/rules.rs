@@ -57,10 +57,14 @@ pub enum Rule {
     ReleasedNeedsAllVoters,
     /// Decision 41: a node drops an orphaned new extent only if no voter has it.
     OrphanedSuccessorNeedsAllVoters,
+    /// Decision 41: a new extent in the garbage needs all voters, too.
+    GarbageSuccessorNeedsAllVoters,
     /// Decision 41: a new forwarding row in a snapshot needs its signed statement.
     SnapshotNeedsStatement,
     /// Decision 41: a snapshot does not change a released forwarding row.
     SnapshotKeepsRelease,
+    /// Decision 41: a snapshot does not undo a swap before its release either.
+    SnapshotKeepsSwap,
     /// Decision 41: the old extent stays until the oldest kept backup has the swap.
     ReleaseWaitsForBackup,
     /// Decision 41: the old extent stays until its successor is whole.
@@ -76,11 +80,6 @@ pub enum Rule {
     FollowersAreCurrent,
     /// Assumed: operators restore no backup that was made under a compromised leader.
     BackupIsHonest,
-
-    /// Proposed, and not in the product: a new extent in the garbage needs all voters, like an orphaned one.
-    GarbageSuccessorNeedsAllVoters,
-    /// Proposed, and not in the product: a snapshot does not undo a swap, even before the release.
-    SnapshotKeepsSwap,
 }
 
 impl Rule {
@@ -92,10 +91,5 @@ impl Rule {
     /// The name on the command line and in the manual.
     pub fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
-    }
-
-    /// Whether the product lacks the rule. Only the configurations that name such a rule have it.
-    pub fn is_proposed(self) -> bool {
-        matches!(self, Self::GarbageSuccessorNeedsAllVoters | Self::SnapshotKeepsSwap)
     }
 }

@@ -183,7 +183,7 @@ impl Model {
             Forgery::SnapshotWithoutSwap => {
                 let forwarding = metadata.forwarding.take().ok_or(Refusal::Impossible)?;
                 self.require(Rule::SnapshotKeepsRelease, !forwarding.is_released)?;
-                self.require(Rule::SnapshotKeepsSwap, false)?;
+                self.require(Rule::SnapshotKeepsSwap, forwarding.is_released)?;
                 metadata.rows[forwarding.successor] = Row::Absent;
                 metadata.rows[Extent::A] = Row::Stored { missing: metadata.missing(Extent::A) };
             }

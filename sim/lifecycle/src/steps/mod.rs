@@ -112,10 +112,9 @@ pub struct Model {
 }
 
 impl Model {
-    /// A cluster with all rules of the product, all assumptions, and the proposed rules of the bounds.
+    /// A cluster with all rules of the product, and all assumptions.
     pub fn new(bounds: Bounds) -> Self {
-        let rules = Rule::all().filter(|rule| !rule.is_proposed()).chain(bounds.proposed.iter().copied());
-        Self { bounds, rules: rules.fold(0, |bits, rule| bits | 1 << rule as u8) }
+        Self { bounds, rules: Rule::all().fold(0, |bits, rule| bits | 1 << rule as u8) }
     }
 
     /// The same cluster without one rule.
