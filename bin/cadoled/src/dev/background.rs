@@ -17,7 +17,7 @@ use super::{all_daemons, vault, word};
 
 /// The time between two looks at the supervisor's log. A pipe would need no polling, but would break when this command ends.
 const POLL: Duration = Duration::from_millis(50);
-/// The supervisor gives each step of its start a minute, and a vault doubles the steps. After this time, the supervisor hangs.
+/// The supervisor gives each step of its start a minute, and a vault doubles the steps. A longer start means that the supervisor hangs.
 const START_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The line with which a supervisor in the background ends its message that the cluster is ready.

@@ -86,7 +86,7 @@ impl Access {
             "or, with tools for S3:\n\
              \x20 . {}\n\
              \x20 aws --endpoint-url http://{} s3 cp {SAMPLE} s3://{BUCKET}/\n\
-             \x20 rclone copy docs cadole:{BUCKET}/docs\n\n",
+             \x20 rclone ls cadole:{BUCKET}\n\n",
             word(&self.variables),
             self.address
         )
