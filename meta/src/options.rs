@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use proto::{InvalidInput, Level, MetaId, wire};
+use state::map::work::assign::SearchLimits;
 
 /// The settings of a metadata server.
 ///
 /// An operator sets them in a configuration file, except the times of Raft, `first_grace`, `restore_step_versions`, `page_bytes`,
-/// `recoding`, `proposals_in_flight_max` and `knows`.
+/// `recoding`, `rounds`, `work_search`, `proposals_in_flight_max` and `knows`.
 /// `docs/reference/configuration.md` lists the keys of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
@@ -35,6 +36,10 @@ pub struct Options {
     pub restore_step_versions: u32,
     /// The size and the time of the jobs of a recoding.
     pub recoding: JobLimits,
+    /// The size of a round in which the leader plans moves.
+    pub rounds: RoundLimits,
+    /// The rows that the leader reads when a node asks for work. Simulations set small numbers.
+    pub work_search: SearchLimits,
     /// Versions that the leader removes in a second from deleted buckets, and as many after their grace; 0 for no limit.
     pub delete_objects_per_s: u64,
     /// Whether followers answer lookups and listings, and clients are told to ask them.
@@ -52,7 +57,7 @@ pub struct Options {
     pub knows: Level,
 }
 
-/// The limits of one job of a recoding. Simulations set small ones.
+/// The limits of one job of a recoding, and of the rounds that begin jobs and release their old extents. Simulations set small ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JobLimits {
     /// The time from the beginning of a job until its new extents are orphans, unless they are committed. Each node gets a third.
@@ -63,6 +68,14 @@ pub struct JobLimits {
     pub bytes_max: u64,
     /// An extent that would have more stripes is split in two, as is one that would be too long for its code.
     pub stripes_max: u64,
+    /// The steps of a walk that the search for the extents of one job takes in a round.
+    pub steps_max: usize,
+    /// The buckets that get their new profile in one round.
+    pub switches_max: usize,
+    /// The batches of old extents that one round looks at.
+    pub releases_max: usize,
+    /// The batches among which one round searches those with a shortened time.
+    pub searched_releases_max: usize,
 }
 
 impl Default for JobLimits {
@@ -72,6 +85,40 @@ impl Default for JobLimits {
             extents_max: proto::limits::SWAPS_MAX,
             bytes_max: 1 << 30,
             stripes_max: u64::MAX,
+            steps_max: 256,
+            switches_max: 16,
+            releases_max: 16,
+            searched_releases_max: 1024,
+        }
+    }
+}
+
+/// The limits of one round in which the leader plans moves. The next round continues behind them. Simulations set small ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RoundLimits {
+    /// The moves that a round proposes.
+    pub moves_max: usize,
+    /// The lost slots that it checks. Half of them are the most urgent ones, and half are the other slots in turn.
+    pub lost_slots_max: usize,
+    /// The slots that it checks on each drained disk.
+    pub drained_slots_max: usize,
+    /// The slots of drained disks for which it searches a place.
+    pub drain_tries_max: usize,
+    /// The slots that it checks among those whose repair does not fit on their disk.
+    pub crowded_slots_max: usize,
+    /// The groups below policy that it checks.
+    pub illegal_groups_max: usize,
+}
+
+impl Default for RoundLimits {
+    fn default() -> Self {
+        Self {
+            moves_max: 16,
+            lost_slots_max: 1024,
+            drained_slots_max: 64,
+            drain_tries_max: 64,
+            crowded_slots_max: 64,
+            illegal_groups_max: 256,
         }
     }
 }
@@ -199,6 +246,8 @@ impl Options {
             expiry_every: Duration::from_hours(1),
             restore_step_versions: 0,
             recoding: JobLimits::default(),
+            rounds: RoundLimits::default(),
+            work_search: SearchLimits::default(),
             first_grace: Duration::from_hours(7 * 24),
             delete_objects_per_s: 5_000,
             follower_reads: false,
@@ -221,7 +270,7 @@ impl Options {
         let [suspect, down, out] = [suspect_after, down_after, out_after].map(|time| time.as_millis());
         let Fullness { near_full_percent: near, backfill_full_percent: backfill, full_percent: full } =
             self.fullness;
-        let rules: [(bool, &str); 12] = [
+        let rules: [(bool, &str); 13] = [
             (self.site.is_none() || self.rack.is_some(), "meta.site is set without meta.rack: add the rack"),
             (self.id.0 > 0, "meta.id is 0: expected a number from 1 on"),
             (heartbeat >= Duration::from_millis(5), "raft.heartbeat is below 5 ms"),
@@ -257,9 +306,30 @@ impl Options {
                 ),
             ),
             (self.proposals_in_flight_max > 0, "proposals_in_flight_max cannot be 0"),
+            (!self.counts().contains(&0), "no limit of recoding, rounds or work_search can be 0"),
         ];
         let broken = rules.into_iter().find(|(holds, _)| !holds);
         broken.map_or(Ok(()), |(_, sentence)| Err(InvalidInput::new(sentence)))
+    }
+
+    /// The limits with which the leader's work would stand still if they were 0.
+    fn counts(&self) -> [usize; 13] {
+        let Self { recoding, rounds, work_search, .. } = self;
+        [
+            recoding.extents_max,
+            recoding.steps_max,
+            recoding.switches_max,
+            recoding.releases_max,
+            recoding.searched_releases_max,
+            rounds.moves_max,
+            rounds.lost_slots_max,
+            rounds.drained_slots_max,
+            rounds.drain_tries_max,
+            rounds.crowded_slots_max,
+            rounds.illegal_groups_max,
+            work_search.rows_per_group,
+            work_search.rows_per_scan,
+        ]
     }
 }
 
@@ -282,7 +352,8 @@ mod tests {
     fn settings_are_checked() {
         let good = Options::new(MetaId(1), "127.0.0.1:0");
         assert_eq!(good.check(), Ok(()));
-        let broken: [fn(&mut Options); 13] = [
+        let broken: [fn(&mut Options); 14] = [
+            |o| o.rounds.moves_max = 0,
             |o| o.id = MetaId(0),
             |o| o.raft.heartbeat = Duration::ZERO,
             |o| o.raft.election_min = o.raft.heartbeat,

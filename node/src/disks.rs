@@ -31,7 +31,7 @@ use crate::options::DiskOptions;
 use crate::retry::Retry;
 use store::fault_cause;
 use store::superblock::{self, DiskState, Superblock, SuperblockError};
-use store::{ShardStore, StoreError, StoreReport, open_index};
+use store::{ShardStore, StoreError, StoreLimits, StoreReport, open_index};
 
 /// How long a report waits for the answer of a disk. Heartbeats wait for reports.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
@@ -74,6 +74,7 @@ pub(crate) struct DiskSet<E: DaemonEnv> {
 
 struct Slot<E: DaemonEnv> {
     options: DiskOptions,
+    limits: StoreLimits,
     /// The level that the disk's superblock is known to require. Software that does not know this level cannot open the disk.
     level: Lock<Level>,
     state: Lock<State<E>>,
@@ -184,9 +185,10 @@ impl OpenError {
 
 impl<E: DaemonEnv> DiskSet<E> {
     /// No disk is open yet.
-    pub(crate) fn new(options: Vec<DiskOptions>) -> Self {
+    pub(crate) fn new(options: Vec<DiskOptions>, limits: StoreLimits) -> Self {
         let slot = |options| Slot {
             options,
+            limits,
             level: Lock::new(Level::FIRST),
             state: Lock::new(State::Opening),
             attempt: Lock::default(),
@@ -566,7 +568,8 @@ impl<E: DaemonEnv> Slot<E> {
         let index = format!("index-{}", self.options.name);
         let index = open_index(&disk, env.kvs(), &index).await.map_err(OpenError::Index)?;
         let (store, writer) =
-            ShardStore::open_counting(disk, index, superblock, limit_bytes, &self.segments_read).await?;
+            ShardStore::open_counting(disk, index, superblock, limit_bytes, self.limits, &self.segments_read)
+                .await?;
         env.spawn().spawn("log", writer);
         Ok(store)
     }

@@ -32,6 +32,7 @@ mod devices;
 mod disks;
 mod failure;
 mod hours;
+mod limits;
 mod membership;
 mod node;
 mod options;
@@ -45,5 +46,6 @@ mod server;
 mod traffic;
 
 pub use hours::Hours;
+pub use limits::{Limits, PageLimits, RepairLimits, SchedulerLimits};
 pub use options::{DiskOptions, Options, StartError};
 pub use server::Server;

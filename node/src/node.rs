@@ -40,7 +40,7 @@ pub(crate) struct Node<E: DaemonEnv> {
 impl<E: DaemonEnv> Node<E> {
     pub(crate) fn new(env: E, options: Options, advertised: String) -> Self {
         Self {
-            disks: DiskSet::new(options.disks.clone()),
+            disks: DiskSet::new(options.disks.clone(), options.limits.store),
             devices: Devices::default(),
             groups: KeyedLocks::default(),
             scrubbed_groups: KeyedLocks::default(),
@@ -63,11 +63,12 @@ impl<E: DaemonEnv> Node<E> {
         &self,
         group: GroupId,
         after: Option<ExtentId>,
-        limit: u32,
+        limit: usize,
         not_before: Timestamp,
     ) -> Result<wire::ListGroupExtentsReply, Failure> {
         let after = after.map(ExtentId::to_wire).unwrap_or_default();
-        let (limit, not_before_ms) = (self.options.page_length(limit), not_before.as_millis());
+        let limit = crate::limits::to_wire(limit);
+        let not_before_ms = not_before.as_millis();
         let page = self
             .membership
             .ask(wire::ListGroupExtents { group: group.0, after, limit, not_before_ms })

@@ -10,6 +10,7 @@ use proto::{ByteSize, Label, Level, NodeId};
 use env::NetError;
 
 use crate::hours::Hours;
+use crate::limits::Limits;
 
 /// The memory for repairs, for each disk: two runs of `rs-4-2`, with their sources.
 const REPAIR_BYTES_OF_DISK: u64 = 64 << 20;
@@ -21,7 +22,7 @@ const PAYLOAD_DISKS_MIN: usize = 4;
 
 /// The settings of a storage node.
 ///
-/// An operator sets them in a configuration file, except `heartbeat`, `disk_retry`, `run_bytes`, `page_max`,
+/// An operator sets them in a configuration file, except `heartbeat`, `disk_retry`, `run_bytes`, `limits`,
 /// `queue_max` and `knows`. `docs/reference/configuration.md` lists the keys of the file.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -62,9 +63,8 @@ pub struct Options {
     pub scrub_hours: Hours,
     /// Time between two searches for orphaned shards.
     pub orphan_period: Duration,
-    /// Largest number of entries in a page of work, extents or shards. Simulations set a small one, since their clusters would
-    /// otherwise have a single page.
-    pub page_max: usize,
+    /// The bounds of pages and batches. Simulations set small ones, since their clusters would otherwise have a single page.
+    pub limits: Limits,
     /// Largest number of lost shards that wait for a report, and of suspect shards that wait for their nodes. A scrub waits
     /// for room; other findings are dropped and made again later. Simulations set a small one, too.
     pub queue_max: usize,
@@ -114,15 +114,10 @@ impl Options {
             scrub_bytes_per_s: 64 << 20,
             scrub_hours: Hours::default(),
             orphan_period: Duration::from_hours(1),
-            page_max: usize::MAX,
+            limits: Limits::DEFAULT,
             queue_max: 4096,
             knows: Level::NEWEST,
         }
-    }
-
-    /// The length of a page that should have `wanted` entries: no more than [`page_max`](Self::page_max).
-    pub(crate) fn page_length(&self, wanted: u32) -> u32 {
-        u32::try_from(self.page_max).unwrap_or(u32::MAX).min(wanted)
     }
 
     /// Checks each setting, and that the settings fit together.
@@ -167,6 +162,12 @@ impl Options {
         if !(1..=RUN_BYTES_MAX).contains(&self.run_bytes) {
             return refuse(format!("run_bytes must be between 1 and {RUN_BYTES_MAX}"));
         }
+        if !self.limits.are_valid() {
+            return refuse(format!(
+                "a limit is too small, or a page is longer than its default: {:?}",
+                self.limits
+            ));
+        }
         let shard = proto::limits::SHARD_BYTES_MAX as u64;
         if self.payload_bytes_in_flight.0 < shard || self.repair_bytes_in_flight.0 < shard {
             return refuse(format!("bytes in flight must hold a shard of {}", ByteSize(shard)));
@@ -209,7 +210,16 @@ mod tests {
         tiny.payload_bytes_in_flight = ByteSize(1);
         let mut no_pause = options(vec![disk("a", "/a")]);
         no_pause.orphan_period = Duration::ZERO;
+        let mut no_progress = options(vec![disk("a", "/a")]);
+        no_progress.limits.repair.failed_extents = 1;
+        let mut long_page = options(vec![disk("a", "/a")]);
+        long_page.limits.pages.work += 1;
+        let mut long_record = options(vec![disk("a", "/a")]);
+        long_record.limits.store.delete_shards += 1;
         for (bad, part) in [
+            (no_progress, "failed_extents: 1"),
+            (long_page, "work: 257"),
+            (long_record, "delete_shards: 1025"),
             (options(vec![]), "no disks"),
             (options(vec![disk("a", "/a"), disk("a", "/b")]), "named a"),
             (options(vec![disk("a", "/a"), disk("b", "/a/")]), "path /a/"),

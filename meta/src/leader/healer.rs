@@ -22,9 +22,8 @@ use crate::leader::repair::relieve::Reliever;
 use crate::leader::repair::step::Replacer;
 use crate::leader::round::{DiskConditions, Round};
 use crate::leader::tasks::end;
+use crate::options::RoundLimits;
 
-/// Most moves of one round.
-const MOVES_MAX: usize = 16;
 /// Most slots that are reconstructed at a time in the whole cluster, and most slots that are copied at a time off disks that
 /// still have them. Copies take long, so lost slots do not wait for them.
 const UNDER_WAY_MAX: usize = 256;
@@ -32,6 +31,7 @@ const UNDER_WAY_MAX: usize = 256;
 /// The healer of a leader. It remembers where the last round ended.
 #[derive(Clone, Debug, Default)]
 pub struct Healer {
+    limits: RoundLimits,
     replacer: Replacer,
     drainer: Drainer,
     grower: Grower,
@@ -45,6 +45,11 @@ impl Healer {
     /// A healer that begins with the first group.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Like [`new`](Self::new), with rounds of another size.
+    pub fn with_limits(limits: RoundLimits) -> Self {
+        Self { limits, ..Self::default() }
     }
 
     /// The next commands to propose. The caller should ask again once they are applied. `now` is the leader's clock. A command
@@ -78,13 +83,14 @@ impl Healer {
         let mut conditions = failing::with_given_up(state, conditions);
         conditions.fills.closed.extend(&conditions.unheard);
         let conditions = &conditions;
-        let budget = MoveBudget::of(state, &(&conditions.out | &conditions.expected));
+        let limits = self.limits;
+        let budget = MoveBudget::of(state, &(&conditions.out | &conditions.expected), limits.moves_max);
         let mut round =
-            Round { state, kv, conditions, layout: None, moves: Vec::new(), limit: budget.repairs };
+            Round { state, kv, conditions, limits, layout: None, moves: Vec::new(), limit: budget.repairs };
         self.replacer.next(&mut round)?;
 
         // The other jobs copy slots that are not lost. They share what the repairs have left.
-        round.limit = MOVES_MAX.min(round.moves.len().saturating_add(budget.copies));
+        round.limit = limits.moves_max.min(round.moves.len().saturating_add(budget.copies));
         if round.left() > 0 {
             self.drainer.next(&mut round)?;
             self.reliever.next(&mut round)?;
@@ -111,7 +117,7 @@ struct MoveBudget {
 impl MoveBudget {
     /// Counts the slots that are rebuilding. Slots on disks that are `away` and slots of paused tasks make no progress, so they do
     /// not count. Otherwise they would keep other slots, and themselves, from moving.
-    fn of(state: &MetaState, away: &BTreeSet<DiskId>) -> Self {
+    fn of(state: &MetaState, away: &BTreeSet<DiskId>, moves_max: usize) -> Self {
         let map = state.map();
         let (mut repairs, mut copies) = (0usize, 0usize);
         for (disk, group) in state.work().all_rebuilds().filter(|(disk, _)| !away.contains(disk)) {
@@ -126,7 +132,7 @@ impl MoveBudget {
             };
             *kind = kind.saturating_add(1);
         }
-        let left = |under_way: usize| UNDER_WAY_MAX.saturating_sub(under_way).min(MOVES_MAX);
+        let left = |under_way: usize| UNDER_WAY_MAX.saturating_sub(under_way).min(moves_max);
         Self { repairs: left(repairs), copies: left(copies) }
     }
 }

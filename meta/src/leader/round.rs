@@ -11,6 +11,7 @@ use placement::{Cause, Fills, Group, Layout, Move};
 use proto::{DiskId, GroupId, SlotIndex, wire};
 use state::{MetaState, leftover_disks};
 
+use crate::options::RoundLimits;
 use crate::planning::capacity::layout;
 
 /// The leader's knowledge of disks that is not in the state. It comes from reports and from the leader's own clock.
@@ -39,9 +40,10 @@ pub(crate) struct Round<'a> {
     pub(super) state: &'a MetaState,
     pub(super) kv: &'a dyn KvRead,
     pub(super) conditions: &'a DiskConditions,
+    pub(super) limits: RoundLimits,
     pub(super) layout: Option<Layout<'a>>,
     pub(super) moves: Vec<wire::MoveSlot>,
-    /// The largest number of moves.
+    /// The largest number of moves, for the job whose turn it is.
     pub(super) limit: usize,
 }
 

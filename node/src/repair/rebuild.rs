@@ -26,11 +26,6 @@ use crate::run::{ExpectedShard, bytes_of, names_of, runs, shards_of};
 use crate::traffic::budget::Budget;
 use store::{NewShard, Presence, StoreError};
 
-/// The full runs of a slot that are under way: one is fetched while the other is written. More would only delay clients.
-const RUNS_IN_FLIGHT: usize = 2;
-/// Failed stripes of an extent after which its other stripes wait for the next attempt.
-const STRIPES_FAILED_MAX: usize = 4;
-
 /// An extent of which a slot must have all shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ExtentToRepair {
@@ -77,7 +72,8 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
         placement: &'a Placement,
         slot: SlotIndex,
     ) -> Self {
-        let bytes = RUNS_IN_FLIGHT * node.options.run_bytes.max(placement.geometry.shard_bytes());
+        let run_bytes = node.options.run_bytes.max(placement.geometry.shard_bytes());
+        let bytes = run_bytes.saturating_mul(node.options.limits.repair.runs_in_flight);
         let in_flight = Budget::new(bytes as u64, usize::MAX);
         Self { node, store, placement, slot, codec: Codec::new(placement.geometry), in_flight }
     }
@@ -93,9 +89,10 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
         let runs = Vec::from_iter(
             runs(&shards, self.node.options.run_bytes).map(|run| self.repair_or_split(run, extent.missing)),
         );
-        let mut outcomes = stream::iter(runs).buffer_unordered(RUNS_IN_FLIGHT);
+        let limits = &self.node.options.limits.repair;
+        let mut outcomes = stream::iter(runs).buffer_unordered(limits.runs_in_flight);
         let mut failures = Vec::new();
-        while failures.len() < STRIPES_FAILED_MAX
+        while failures.len() < limits.failed_stripes
             && let Some(outcome) = outcomes.next().await
         {
             failures.extend(outcome?);
@@ -141,7 +138,7 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
         let _place = self.in_flight.spend(bytes_of(run)).await?;
         let mut parts = vec![run];
         let mut failures = Vec::new();
-        while failures.len() < STRIPES_FAILED_MAX
+        while failures.len() < self.node.options.limits.repair.failed_stripes
             && let Some(part) = parts.pop()
         {
             match (self.repair_run(part, missing).await, part) {

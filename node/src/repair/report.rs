@@ -1,7 +1,6 @@
 //! Reports of shards that were found lost.
 
 use env::DaemonEnv;
-use proto::limits::WORK_PAGE_MAX;
 use proto::{DiskId, Failure, ShardName, wire};
 use tracing::info;
 
@@ -35,7 +34,7 @@ pub(crate) async fn report_lost<E: DaemonEnv>(node: &Node<E>) -> Result<(), Fail
 }
 
 async fn report_some<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
-    let found = node.repair.lost.report(WORK_PAGE_MAX);
+    let found = node.repair.lost.report(node.options.limits.pages.lost_shards);
     let map = node.membership.map();
     let mut report = wire::ReportWork { node: node.options.id.0, ..Default::default() };
     for (Lost { disk, group, extent, slot }, loss) in &found {

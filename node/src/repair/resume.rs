@@ -7,9 +7,6 @@ use proto::ExtentId;
 
 use crate::repair::scheduler::Job;
 
-/// Largest number of failed extents of one slot that are remembered. With more, the attempt breaks off.
-const LEFT_MAX: usize = 4096;
-
 /// The progress of a rebuild: all extents up to `after` are whole, except those in `left`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
@@ -21,9 +18,9 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Records that the extent failed. Returns whether there was room for it.
-    pub(crate) fn leave(&mut self, extent: ExtentId) -> bool {
-        let has_room = self.left.len() < LEFT_MAX;
+    /// Records that the extent failed. Returns whether there was room for it among `left_max` such extents.
+    pub(crate) fn leave(&mut self, extent: ExtentId, left_max: usize) -> bool {
+        let has_room = self.left.len() < left_max;
         if has_room {
             self.left.insert(extent);
         }
@@ -63,6 +60,8 @@ mod tests {
 
     use super::*;
 
+    const LEFT_MAX: usize = 5;
+
     fn job(since: u64) -> Job {
         Job::Rebuild { disk: DiskId(1), group: GroupId(1), slot: SlotIndex(0), since: Epoch(since) }
     }
@@ -74,7 +73,7 @@ mod tests {
         let (resume, mut progress) = (Resume::default(), Progress::default());
         assert_eq!(resume.take(&job(1)), progress);
         progress.after = Some(ExtentId(7));
-        assert!(progress.leave(ExtentId(3)));
+        assert!(progress.leave(ExtentId(3), LEFT_MAX));
         resume.keep(job(1), progress.clone());
         assert_eq!(resume.take(&job(2)), Progress::default());
         assert_eq!(resume.take(&job(1)), progress);
@@ -87,8 +86,8 @@ mod tests {
     #[test]
     fn is_bounded() {
         let mut progress = Progress::default();
-        assert!((0..LEFT_MAX as u128).all(|extent| progress.leave(ExtentId(extent))));
-        assert!(!progress.leave(ExtentId(u128::MAX)));
+        assert!((0..LEFT_MAX as u128).all(|extent| progress.leave(ExtentId(extent), LEFT_MAX)));
+        assert!(!progress.leave(ExtentId(u128::MAX), LEFT_MAX));
         assert_eq!(progress.left.len(), LEFT_MAX);
     }
 }

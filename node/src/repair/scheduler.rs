@@ -17,18 +17,10 @@ use proto::limits::WAITING_MAX;
 use proto::{DiskId, Epoch, ErrorCode, ExtentId, GroupId, InvalidInput, ShardName, SlotIndex, wire};
 use tracing::warn;
 
+use crate::limits::SchedulerLimits;
 use crate::membership::map::Placement;
 use crate::retry::Retry;
 
-const DROPS_MAX: usize = 32;
-const FILLS_MAX: usize = 32;
-const REBUILDS_MAX: usize = 16;
-const COPIES_MAX: usize = 16;
-/// The drops, and the jobs of each other kind, for which a disk always has room. The drops of a group share a flush.
-const DROPS_OF_DISK: usize = 128;
-const JOBS_OF_DISK: usize = 2;
-/// Extra room of each kind, for stripes that tolerate no further failure.
-const URGENT_MAX: usize = 4;
 const BACK_OFF_MIN: Duration = Duration::from_secs(1);
 const BACK_OFF_MAX: Duration = Duration::from_secs(60);
 /// Consecutive failures for lack of room after which the disk counts as having no room for the group.
@@ -75,12 +67,12 @@ enum Kind {
 }
 
 impl Kind {
-    const fn max(self) -> usize {
+    const fn max(self, limits: &SchedulerLimits) -> usize {
         match self {
-            Self::Drop => DROPS_MAX,
-            Self::Fill => FILLS_MAX,
-            Self::Rebuild => REBUILDS_MAX,
-            Self::Copy => COPIES_MAX,
+            Self::Drop => limits.drops,
+            Self::Fill => limits.fills,
+            Self::Rebuild => limits.rebuilds,
+            Self::Copy => limits.copies,
         }
     }
 }
@@ -142,8 +134,9 @@ fn parse_made(
 }
 
 /// The jobs that are under way, and those that wait after a failure.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct RepairScheduler {
+    limits: SchedulerLimits,
     active: BTreeMap<Job, Kind>,
     /// The jobs that have failed, each with the code of its last failure.
     retries: BTreeMap<Job, (Retry, ErrorCode)>,
@@ -157,6 +150,17 @@ pub(crate) struct RepairScheduler {
 }
 
 impl RepairScheduler {
+    pub(crate) fn new(limits: SchedulerLimits) -> Self {
+        Self {
+            limits,
+            active: BTreeMap::new(),
+            retries: BTreeMap::new(),
+            displaced: BTreeMap::new(),
+            offered: BTreeMap::new(),
+            held_back: BTreeSet::new(),
+        }
+    }
+
     /// The repairs that wait after a failure. Offers of them would only take the place of others.
     pub(crate) fn waiting(&mut self, now: Monotonic) -> Vec<wire::WaitingWork> {
         let waits = |(job, (retry, _)): (&Job, &(Retry, ErrorCode))| retry.waits(now).then_some(*job);
@@ -248,9 +252,10 @@ impl RepairScheduler {
     }
 
     fn has_room(&self, kind: Kind, offer: &Offer) -> bool {
-        let max = if offer.spare == 0 { kind.max() + URGENT_MAX } else { kind.max() };
+        let limits = &self.limits;
+        let max = if offer.spare == 0 { kind.max(limits) + limits.urgent } else { kind.max(limits) };
         let active = || self.active.iter().filter(|(_, active)| **active == kind).map(|(job, _)| job.disk());
-        let of_disk = if kind == Kind::Drop { DROPS_OF_DISK } else { JOBS_OF_DISK };
+        let of_disk = if kind == Kind::Drop { limits.drops_of_disk } else { limits.jobs_of_disk };
         active().count() < max || active().filter(|disk| *disk == offer.job.disk()).count() < of_disk
     }
 }
@@ -259,6 +264,8 @@ impl RepairScheduler {
 mod tests {
     use super::*;
     use crate::membership::map::tests::placement;
+
+    const LIMITS: SchedulerLimits = crate::Limits::DEFAULT.jobs;
 
     fn fill(extent: u128) -> Offer {
         let (disk, group, slot) = (DiskId(1), GroupId(1), SlotIndex(0));
@@ -273,20 +280,20 @@ mod tests {
     /// Nothing runs twice at once, and one kind of work does not take the room of another.
     #[test]
     fn work_is_bounded_by_kind() {
-        let mut scheduler = RepairScheduler::default();
+        let mut scheduler = RepairScheduler::new(LIMITS);
         let now = Monotonic::default();
-        let offers: Vec<Offer> = (0..2 * FILLS_MAX as u128).map(fill).chain([rebuild()]).collect();
+        let offers: Vec<Offer> = (0..2 * LIMITS.fills as u128).map(fill).chain([rebuild()]).collect();
         let chosen = scheduler.choose(offers.clone(), now);
-        assert_eq!(chosen.len(), FILLS_MAX + 1);
+        assert_eq!(chosen.len(), LIMITS.fills + 1);
         assert!(scheduler.choose(offers.clone(), now).is_empty());
         scheduler.done(&chosen[0].job, None, now);
-        assert_eq!(scheduler.choose(offers[1..].to_vec(), now), [fill(FILLS_MAX as u128)]);
+        assert_eq!(scheduler.choose(offers[1..].to_vec(), now), [fill(LIMITS.fills as u128)]);
     }
 
     /// Lost slots are reconstructed while any number of slots move. A move whose old disk fails makes room for other moves.
     #[test]
     fn moves_do_not_hold_up_repair() {
-        let (mut scheduler, now) = (RepairScheduler::default(), Monotonic::default());
+        let (mut scheduler, now) = (RepairScheduler::new(LIMITS), Monotonic::default());
         let rebuild = |group: u32, source: u32| {
             let mut wire = wire::Placement { group, ..placement(1) };
             wire.places[0].state = wire::SlotState::Rebuilding.into();
@@ -295,16 +302,16 @@ mod tests {
             parse(wire::TakeWorkReply { rebuilds: vec![rebuild], ..Default::default() }).remove(0)
         };
         let moves: Vec<Offer> = (1..=40).map(|group| rebuild(group, 99)).collect();
-        assert_eq!(scheduler.choose(moves.clone(), now).len(), COPIES_MAX);
+        assert_eq!(scheduler.choose(moves.clone(), now).len(), LIMITS.copies);
         let lost: Vec<Offer> = (101..=140).map(|group| rebuild(group, 0)).collect();
         let offers = || moves.iter().chain(&lost).cloned().collect::<Vec<Offer>>();
         let chosen = scheduler.choose(offers(), now);
-        assert_eq!(chosen, lost[..REBUILDS_MAX + URGENT_MAX]);
+        assert_eq!(chosen, lost[..LIMITS.rebuilds + LIMITS.urgent]);
         let mut offers = offers();
         offers[0] = rebuild(1, 0);
         scheduler.choose(offers.clone(), now);
         assert_eq!(scheduler.choose(offers, now), [], "one more began");
-        assert!(scheduler.active.contains_key(&moves[COPIES_MAX].job));
+        assert!(scheduler.active.contains_key(&moves[LIMITS.copies].job));
     }
 
     /// The work with the least tolerance goes first, then the work that waits longest. Work without any tolerance finds
@@ -312,11 +319,11 @@ mod tests {
     #[test]
     fn the_last_margin_overtakes() {
         let (mut scheduler, at) =
-            (RepairScheduler::default(), |seconds| Monotonic::new(Duration::from_secs(seconds)));
+            (RepairScheduler::new(LIMITS), |seconds| Monotonic::new(Duration::from_secs(seconds)));
         let with = |extent, spare| Offer { spare, ..fill(extent) };
         scheduler.choose(Vec::new(), at(0));
         // This work is offered from time 1 on, while there is no room.
-        let others: Vec<Offer> = (100..100 + FILLS_MAX as u128).map(fill).collect();
+        let others: Vec<Offer> = (100..100 + LIMITS.fills as u128).map(fill).collect();
         let mut offers = others.clone();
         offers.push(with(9, 2));
         assert_eq!(scheduler.choose(offers.clone(), at(1)), others);
@@ -332,7 +339,7 @@ mod tests {
         }
         let urgent: Vec<Offer> = (200..220).map(|extent| with(extent, 0)).collect();
         offers.extend(urgent.clone());
-        assert_eq!(scheduler.choose(offers, at(4)), urgent[..URGENT_MAX]);
+        assert_eq!(scheduler.choose(offers, at(4)), urgent[..LIMITS.urgent]);
     }
 
     const FAILED: Option<ErrorCode> = Some(ErrorCode::Unavailable);
@@ -341,7 +348,7 @@ mod tests {
     /// for another reason, or is no longer offered.
     #[test]
     fn lack_of_room_is_known() {
-        let (mut scheduler, job, now) = (RepairScheduler::default(), fill(1).job, Monotonic::default());
+        let (mut scheduler, job, now) = (RepairScheduler::new(LIMITS), fill(1).job, Monotonic::default());
         let full = Some(ErrorCode::DiskFull);
         let place = BTreeSet::from([(DiskId(1), GroupId(1))]);
         for failures in 1..=5 {
@@ -367,7 +374,7 @@ mod tests {
     /// A job that fails waits longer each time, the others go on, and a success resets the back-off.
     #[test]
     fn failures_wait() {
-        let mut scheduler = RepairScheduler::default();
+        let mut scheduler = RepairScheduler::new(LIMITS);
         let at = |seconds| Monotonic::new(Duration::from_secs(seconds));
         let job = fill(1).job;
         assert_eq!(scheduler.choose(vec![fill(1)], at(0)), [fill(1)]);
@@ -394,7 +401,7 @@ mod tests {
     /// A page has one job, and the first five jobs fail after three seconds each. The sixth still gets its turn.
     #[test]
     fn failing_jobs_do_not_hide_later_ones() {
-        let mut scheduler = RepairScheduler::default();
+        let mut scheduler = RepairScheduler::new(LIMITS);
         let at = |round: u64| Monotonic::new(Duration::from_secs(3 * round));
         let is_reached = (0..40).any(|round| {
             scheduler.waiting(at(round));

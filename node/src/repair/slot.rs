@@ -17,20 +17,12 @@ use proto::{DiskId, Epoch, ErrorCode, ExtentId, Failure, SlotIndex, Timestamp, w
 use tracing::info;
 
 use crate::disks::StoreOf;
+use crate::limits::RepairLimits;
 use crate::membership::map::Placement;
 use crate::node::Node;
 use crate::repair::limit;
 use crate::repair::rebuild::{ExtentToRepair, ShardRepairer, is_of_disk};
 use crate::repair::resume::Progress;
-
-/// Extents per request to the metadata service.
-const EXTENTS_PER_PAGE: u32 = 256;
-/// The bytes of this many runs are repaired under one hold of a group's lock. The last extent may exceed them.
-const HELD_RUNS: u64 = 16;
-/// Extents of one slot that are repaired at the same time.
-const EXTENTS_IN_FLIGHT: usize = 8;
-/// An attempt ends after this number of failed extents.
-const EXTENTS_FAILED_MAX: usize = 16;
 
 /// One attempt to rebuild a slot.
 pub(crate) struct SlotRebuild<'a, E: DaemonEnv> {
@@ -84,11 +76,13 @@ impl<'a, E: DaemonEnv> SlotRebuild<'a, E> {
         limit::pay_debt(node, &self.placement, self.slot).await;
         self.check_pause()?;
         let _alone = node.groups.lock(group).await;
-        let page = node.group_extents(group, progress.after, EXTENTS_PER_PAGE, Timestamp::ZERO).await?;
+        let limits = &node.options.limits;
+        let page =
+            node.group_extents(group, progress.after, limits.pages.rebuild_extents, Timestamp::ZERO).await?;
         let parse = |found| ExtentToRepair::parse(found, &self.placement);
         let mut extents: Vec<ExtentToRepair> = page.extents.iter().map(parse).collect::<Result<_, _>>()?;
-        let held =
-            held_at_once(&extents, self.placement.geometry, HELD_RUNS * node.options.run_bytes as u64)?;
+        let held_bytes_max = limits.repair.held_runs.saturating_mul(node.options.run_bytes);
+        let held = held_at_once(&extents, self.placement.geometry, held_bytes_max as u64)?;
         let at_end = !page.more && held == extents.len();
         extents.truncate(held);
         let last = extents.last().map(|extent| extent.extent);
@@ -128,7 +122,8 @@ impl<'a, E: DaemonEnv> SlotRebuild<'a, E> {
                 (extent.extent, made)
             }
         };
-        let mut outcomes = stream::iter(extents).map(make).buffered(EXTENTS_IN_FLIGHT);
+        let limits = &node.options.limits.repair;
+        let mut outcomes = stream::iter(extents).map(make).buffered(limits.extents_in_flight);
         let mut left_out = Vec::new();
         while let Some((extent, made)) = outcomes.next().await {
             match made {
@@ -137,7 +132,7 @@ impl<'a, E: DaemonEnv> SlotRebuild<'a, E> {
                 Err(failure) => {
                     // The extents must be reported before the cursor passes them.
                     report_left_out(node, disk, placement, slot, std::mem::take(&mut left_out)).await?;
-                    note_failed(failed, extent, failure, progress)?;
+                    note_failed(failed, extent, failure, progress, limits)?;
                 }
             }
             if left_out.is_empty() {
@@ -235,12 +230,13 @@ fn note_failed(
     extent: ExtentId,
     failure: Failure,
     progress: &mut Progress,
+    limits: &RepairLimits,
 ) -> Result<(), Failure> {
-    if is_of_disk(&failure) || !progress.leave(extent) {
+    if is_of_disk(&failure) || !progress.leave(extent, limits.remembered_extents) {
         return Err(failure);
     }
     failed.push((extent, failure.clone()));
-    if failed.len() < EXTENTS_FAILED_MAX { Ok(()) } else { Err(failure) }
+    if failed.len() < limits.failed_extents { Ok(()) } else { Err(failure) }
 }
 
 /// Reports extents that the slot misses. They are filled when that is possible, on this disk or on a later disk of the slot.
@@ -277,15 +273,17 @@ mod tests {
     /// A rebuild continues without extents that cannot be repaired, up to a bound. It ends when the disk itself fails.
     #[test]
     fn failed_extents_have_a_bound() {
+        let limits = crate::Limits::DEFAULT.repair;
         let (mut failed, mut progress) = (Vec::new(), Progress::default());
         let mut note = |extent, code| {
-            note_failed(&mut failed, ExtentId(extent), Failure::new(code, "x"), &mut progress).is_ok()
+            note_failed(&mut failed, ExtentId(extent), Failure::new(code, "x"), &mut progress, &limits)
+                .is_ok()
         };
         let noted = (1..100).take_while(|extent| note(*extent, ErrorCode::Unavailable)).count();
-        assert_eq!(noted, EXTENTS_FAILED_MAX - 1);
+        assert_eq!(noted, limits.failed_extents - 1);
         let (mut failed, mut progress) = (Vec::new(), Progress::default());
         let broken = Failure::new(ErrorCode::DiskFailed, "x");
-        assert!(note_failed(&mut failed, ExtentId(1), broken, &mut progress).is_err());
+        assert!(note_failed(&mut failed, ExtentId(1), broken, &mut progress, &limits).is_err());
     }
 
     /// One hold of the lock covers a bounded number of the slot's bytes, whatever the lengths of extents, and at least

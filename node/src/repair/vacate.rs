@@ -21,14 +21,11 @@ use tracing::debug;
 
 use crate::disks::StoreOf;
 use crate::failure::to_failure;
+use crate::limits;
 use crate::membership::map::{DiskAt, Placement};
 use crate::node::Node;
 use crate::repair::work::needs;
 
-/// Shards that are compared at once.
-const PAGE_SHARDS: usize = 1_000;
-/// Extents that are dropped at once, when some of the slot stay.
-const DROPS_AT_ONCE: usize = 32;
 /// How long the new disk may take for a page.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -87,7 +84,7 @@ impl<E: DaemonEnv> LeftSlot<'_, E> {
         let mut after = None;
         while let Some(mut page) = self.next_page(&mut after)? {
             page.retain(|held| !staying.contains(&held.extent));
-            for some in page.chunks(DROPS_AT_ONCE) {
+            for some in page.chunks(node.options.limits.drops_at_once) {
                 try_join_all(some.iter().map(|held| store.delete_extent(group, held.extent, slot))).await?;
             }
         }
@@ -136,7 +133,7 @@ impl<E: DaemonEnv> LeftSlot<'_, E> {
                 disk: other.disk.0,
                 group: group.0,
                 after: Some(after.into()),
-                limit: self.node.options.page_length(u32::MAX),
+                limit: limits::to_wire(self.node.options.limits.pages.listed_shards),
             };
             let page = self
                 .node
@@ -161,12 +158,8 @@ impl<E: DaemonEnv> LeftSlot<'_, E> {
     }
 
     fn next_page(&self, after: &mut Option<ExtentId>) -> Result<Option<Vec<Held>>, Failure> {
-        let (mut page, _) = self.store.held(
-            self.group,
-            *after,
-            ExtentId(u128::MAX),
-            PAGE_SHARDS.min(self.node.options.page_max),
-        )?;
+        let limit = self.node.options.limits.pages.vacated_shards;
+        let (mut page, _) = self.store.held(self.group, *after, ExtentId(u128::MAX), limit)?;
         *after = page.last().map(|held| held.extent);
         page.retain(|held| held.slot == self.slot);
         Ok(after.map(|_| page))

@@ -12,11 +12,11 @@ use env::{BackOff, Clock, DaemonEnv};
 use futures_util::future::{BoxFuture, Shared, join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use proto::limits::WORK_PAGE_MAX;
 use proto::{DiskId, Epoch, ErrorCode, ExtentId, Failure, GroupId, SlotIndex, Timestamp, wire};
 use tracing::{debug, warn};
 
 use crate::disks::{DiskSet, StoreOf};
+use crate::limits;
 use crate::membership::Membership;
 use crate::membership::map::Placement;
 use crate::membership::quorum::{Confirmed, unconfirmed};
@@ -52,7 +52,7 @@ enum Done {
 
 /// Works until dropped.
 pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
-    let mut scheduler = RepairScheduler::default();
+    let mut scheduler = RepairScheduler::new(node.options.limits.jobs);
     let mut running = Outcomes::new();
     let mut ended = Vec::new();
     let mut due = true;
@@ -142,7 +142,7 @@ fn is_open<E: DaemonEnv>(membership: &Membership<E>, job: &Job) -> bool {
 }
 
 async fn take<E: DaemonEnv>(node: &Node<E>, waiting: Vec<wire::WaitingWork>) -> Result<Vec<Offer>, Failure> {
-    let limit = node.options.page_length(u32::try_from(WORK_PAGE_MAX).unwrap_or(u32::MAX));
+    let limit = limits::to_wire(node.options.limits.pages.work);
     let request = wire::TakeWork { node: node.options.id.0, limit, waiting };
     Ok(scheduler::parse(node.membership.ask(request).await?))
 }

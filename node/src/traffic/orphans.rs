@@ -10,10 +10,6 @@ use store::ShardHeader;
 use crate::disks::StoreOf;
 use crate::node::Node;
 
-/// Shards of one page. With their hints, they fit into a reply.
-const PAGE_SHARDS: u32 = 256;
-const _: () =
-    assert!(PAGE_SHARDS as usize * proto::limits::HINT_BYTES_MAX <= proto::limits::HEADER_BYTES_MAX / 2);
 /// Records that are read at the same time.
 const READS_AT_ONCE: usize = 16;
 
@@ -26,7 +22,8 @@ pub(super) async fn list<E: DaemonEnv>(
     let mut names = next_names(node, store, &call).await?;
     let Some(first) = names.first().copied() else { return Ok(wire::ListOrphansReply::default()) };
     let before = first.extent.0.checked_sub(1).map(ExtentId);
-    let page = match node.group_extents(first.group, before, PAGE_SHARDS, Timestamp::ZERO).await {
+    let limit = node.options.limits.pages.salvaged_shards;
+    let page = match node.group_extents(first.group, before, limit, Timestamp::ZERO).await {
         // The group was formed after the backup.
         Err(failure) if failure.code == ErrorCode::InvalidRequest => wire::ListGroupExtentsReply::default(),
         page => page?,
@@ -68,7 +65,7 @@ async fn next_names<E: DaemonEnv>(
 ) -> Result<Vec<ShardName>, Failure> {
     let after = call.after.clone().map(ShardName::try_from).transpose()?;
     let extent = ExtentId::new(Timestamp::from_millis(call.since_ms), 0);
-    let limit = node.options.page_length(PAGE_SHARDS) as usize;
+    let limit = node.options.limits.pages.salvaged_shards;
     let until_ms = call.until_ms.max(call.recoded_until_ms);
     for group in store.groups()? {
         if after.is_some_and(|after| group < after.group) {

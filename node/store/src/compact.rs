@@ -38,8 +38,6 @@ use crate::inner::Inner;
 const PAGE: u64 = PAGE_BYTES as u64;
 /// The bytes that one step copies, about, while small requests wait.
 const STEP_BYTES: u64 = 1 << 20;
-/// The bytes that one step copies at most, apart from its last record. They share a write and a flush.
-const STEP_BYTES_MAX: u64 = 4 << 20;
 /// A record counts for a quarter of its bytes, up to this limit, even if nothing of it is copied. So a step through dead
 /// records takes at most 16 seeks for each MiB that it may copy.
 const PASSED_BYTES_MAX: u64 = 64 << 10;
@@ -53,8 +51,6 @@ const DEAD_PARTS_MIN: u64 = 1;
 const PARTS: u64 = 16;
 /// Bytes of the record of the largest shard.
 const RECORD_BYTES_MAX: u64 = PAGE + SHARD_BYTES_MAX as u64;
-/// The most missed shards that are taken from the index at once.
-const MISSED_MAX: usize = 1024;
 
 /// The records that one step found in the segment.
 #[derive(Default)]
@@ -106,20 +102,21 @@ impl<D: Disk, K: Kv> Writer<D, K> {
 
     /// Compacts segments until about `bytes` bytes were processed.
     pub(super) async fn compact_some(&mut self, bytes: u64) {
-        let mut left = bytes.max(STEP_BYTES);
+        let step_bytes_max = self.inner.limits.compaction_step_bytes;
+        let mut left = bytes.max(STEP_BYTES.min(step_bytes_max));
         while left > 0 && self.is_compaction_due() {
             if let Err(error) = self.step(Priority::Repair, left).await {
                 debug!(disk = %self.inner.identity.disk, %error, "compaction waits for the next request");
                 self.is_stalled = true;
             }
-            left = left.saturating_sub(STEP_BYTES_MAX);
+            left = left.saturating_sub(step_bytes_max);
         }
     }
 
     /// Compacts one segment completely, with this priority, if one is worth it.
     pub(super) async fn compact_one(&mut self, priority: Priority) -> Result<bool, StoreError> {
         loop {
-            match self.step(priority, STEP_BYTES_MAX).await? {
+            match self.step(priority, self.inner.limits.compaction_step_bytes).await? {
                 Step::Nothing => return Ok(false),
                 Step::Moved => {}
                 Step::Freed => return Ok(true),
@@ -219,7 +216,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         // If this step fails, the segment is begun anew. Shards that were already copied do not live there any more.
         let mut records = StepRecords::default();
         while !records.is_end
-            && records.bytes < STEP_BYTES_MAX
+            && records.bytes < self.inner.limits.compaction_step_bytes
             && (records.bytes < bytes || self.requests.is_empty())
         {
             victim.scan.set_priority(self.urgency(priority));
@@ -246,7 +243,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         }
         self.inner.forget(lost)?;
         if is_end {
-            let missed = self.inner.index.shards_in(victim.segment, MISSED_MAX);
+            let missed = self.inner.index.shards_in(victim.segment, self.inner.limits.missed_shards);
             victim.missed = missed.map_err(|error| self.inner.index_failed(&error))?;
         }
         if !is_end || !victim.missed.is_empty() {

@@ -15,6 +15,7 @@ use crate::files::Files;
 use crate::free_space::{self, FreeSpace, Reserved};
 use crate::index::{Index, IndexProblem};
 use crate::keyed::{KeyGuard, KeyedLocks};
+use crate::limits::StoreLimits;
 use crate::record::{DiskIdentity, PAGE_BYTES, SegmentId, segment_file};
 use crate::superblock::Superblock;
 
@@ -41,6 +42,7 @@ pub(crate) struct Inner<D: Disk, K: Kv> {
     pub(crate) superblock: Superblock,
     pub(crate) identity: DiskIdentity,
     pub(crate) segment_bytes: u64,
+    pub(crate) limits: StoreLimits,
     pub(crate) index: Index<K>,
     pub(crate) files: Files<D::File>,
     pub(crate) names: KeyedLocks<ShardName>,

@@ -38,6 +38,7 @@ mod index;
 mod inner;
 mod inspect;
 mod keyed;
+mod limits;
 mod mark;
 #[cfg(test)]
 mod model;
@@ -71,6 +72,7 @@ pub use free_space::{stored_bytes, usable_bytes};
 pub use index::TABLES as INDEX_TABLES;
 pub use inspect::LogDamage;
 pub use keyed::{KeyGuard, KeyedLocks};
+pub use limits::StoreLimits;
 pub use mark::open_index;
 pub use record::{HINT_BYTES_MAX, PAGE_BYTES as HEADER_BYTES};
 pub use shard::{

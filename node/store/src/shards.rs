@@ -17,8 +17,9 @@ use crate::free_space::FreeSpace;
 use crate::index::{Index, IndexProblem};
 use crate::inner::{Claim, Inner, Names};
 use crate::keyed::KeyedLocks;
+use crate::limits::StoreLimits;
 use crate::read::Unreadable;
-use crate::record::{self, ShardMeta, Tombstone};
+use crate::record::{ShardMeta, Tombstone};
 use crate::shard::{
     CheckedShard, Code, Held, Presence, RecordPlace, Removed, ShardHeader, ShardPage, ShardRead, ShardStat,
     StoreReport,
@@ -27,8 +28,6 @@ use crate::superblock::{self, Superblock, SuperblockError};
 use crate::writer::{self, Append, RecordBody, Reply, Request};
 use crate::{mark, recover};
 
-/// The most shards that one record deletes.
-pub(crate) const DELETE_BATCH: usize = record::TOMBSTONES_MAX;
 /// The most requests that wait for the writer.
 const QUEUE_MAX: usize = 1024;
 /// The most shards that a listing looks up at the same time.
@@ -70,22 +69,26 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         superblock: Superblock,
         limit_bytes: Option<u64>,
     ) -> Result<(Self, impl Future<Output = ()> + Send + 'static), StoreError> {
-        Self::open_counting(disk, kv, superblock, limit_bytes, &AtomicU64::new(0)).await
+        Self::open_counting(disk, kv, superblock, limit_bytes, StoreLimits::DEFAULT, &AtomicU64::new(0)).await
     }
 
-    /// Opens the store as [`open`](Self::open) does, and counts the segments that it reads for that. A rebuild of the index reads
-    /// all segments, which takes hours on a large disk.
+    /// Opens the store as [`open`](Self::open) does, with these `limits`, and counts the segments that it reads for that. A rebuild
+    /// of the index reads all segments, which takes hours on a large disk.
     ///
     /// # Errors
     ///
-    /// Those of `open`.
+    /// Those of `open`, and `Invalid` for limits that are not [valid](StoreLimits::are_valid).
     pub async fn open_counting(
         disk: D,
         kv: K,
         superblock: Superblock,
         limit_bytes: Option<u64>,
+        limits: StoreLimits,
         segments_read: &AtomicU64,
     ) -> Result<(Self, impl Future<Output = ()> + Send + use<D, K>), StoreError> {
+        if !limits.are_valid() {
+            return Err(StoreError::Invalid(format!("a store cannot work with {limits:?}")));
+        }
         let (identity, segment_bytes) = (superblock.identity(), superblock.segment_bytes);
         let recovered = recover::recover(&disk, kv, identity, segment_bytes, segments_read).await;
         if matches!(recovered, Err(StoreError::IndexDamaged(_))) {
@@ -99,6 +102,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
             superblock,
             identity,
             segment_bytes,
+            limits,
             index,
             files: Files::new(),
             names: KeyedLocks::default(),
@@ -293,7 +297,10 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         slot: SlotIndex,
     ) -> Result<Durable<Removed>, StoreError> {
         let wanted = |name: &ShardName| (name.group, name.extent, name.slot) == (group, extent, slot);
-        self.delete_all(wanted, |index| index.of_extent(group, extent, DELETE_BATCH, wanted)).await
+        self.delete_all(wanted, |index| {
+            index.of_extent(group, extent, self.inner.limits.delete_shards, wanted)
+        })
+        .await
     }
 
     /// Deletes all shards that `slot` has of a group.
@@ -303,7 +310,8 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
     /// As [`delete`](Self::delete). Some of the shards may have been deleted.
     pub async fn delete_slot(&self, group: GroupId, slot: SlotIndex) -> Result<Durable<Removed>, StoreError> {
         let wanted = |name: &ShardName| (name.group, name.slot) == (group, slot);
-        self.delete_all(wanted, |index| index.of_group(group, None, DELETE_BATCH, wanted)).await
+        self.delete_all(wanted, |index| index.of_group(group, None, self.inner.limits.delete_shards, wanted))
+            .await
     }
 
     /// Lists at most `limit` shards of a group after `after`, in order. Reads only the index.
@@ -522,7 +530,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         let mut all = Removed::default();
         loop {
             let batch = next(&self.inner.index).map_err(|error| self.inner.index_failed(&error))?;
-            let last = batch.len() < DELETE_BATCH;
+            let last = batch.len() < self.inner.limits.delete_shards;
             let Removed { shards, bytes } = self.delete_batch(batch).await?;
             all = Removed { shards: all.shards + shards, bytes: all.bytes + bytes };
             if last {

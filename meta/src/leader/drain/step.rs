@@ -9,7 +9,6 @@
 //! Each slot goes to the disk that the plan of the drain has chosen. If that disk has no room by then, the slot goes elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 
 use env::StorageError;
 use placement::{Cause, Group, Health, Slot, SlotState, tolerance};
@@ -19,11 +18,9 @@ use state::map::tasks::Task;
 
 use crate::leader::round::{Round, leaving};
 
-/// Slots that one round checks on all disks together, and the least and the most slots that it checks on one disk.
+/// Slots that one round checks on all disks together, and the least slots that it checks on one disk.
 const SLOTS_MAX: usize = 2048;
-const SLOTS_PER_DISK: RangeInclusive<usize> = 4..=64;
-/// Slots for which one round searches a place.
-const TRIES_MAX: usize = 64;
+const SLOTS_PER_DISK_MIN: usize = 4;
 /// Slots that leave one disk at a time.
 const LEAVING_MAX: usize = 8;
 
@@ -90,7 +87,8 @@ impl Cursor {
         let mut candidates = Vec::new();
         // The number of slots that are leaving each disk.
         let mut leaves = BTreeMap::new();
-        let quota = (SLOTS_MAX / disks.len().max(1)).clamp(*SLOTS_PER_DISK.start(), *SLOTS_PER_DISK.end());
+        let quota =
+            (SLOTS_MAX / disks.len().max(1)).max(SLOTS_PER_DISK_MIN).min(round.limits.drained_slots_max);
         for disk in disks {
             let under_way = leaving(state, *disk);
             if under_way < LEAVING_MAX {
@@ -109,7 +107,7 @@ impl Cursor {
             if round.left() == 0 {
                 return Ok(());
             }
-            if tries >= TRIES_MAX {
+            if tries >= round.limits.drain_tries_max {
                 if moved.is_empty() {
                     // The next round sees the same candidates, and goes on behind these.
                     self.tried = place;

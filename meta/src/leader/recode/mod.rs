@@ -38,9 +38,6 @@ use releases::Releases;
 pub use job::Job;
 pub use plan::plan;
 
-/// Buckets that get their new profile in one round.
-const SWITCHES_MAX: usize = 16;
-
 /// The facts on which one round decides.
 pub struct Round<'a, R> {
     /// The state.
@@ -203,7 +200,7 @@ impl Recoder {
 fn switches(round: &Round<'_, impl Rng>, conversion: Conversion) -> Vec<Action> {
     let mut commands = Vec::new();
     for (tenant, bucket) in recode::buckets_to_switch(round.state, conversion) {
-        if commands.len() == SWITCHES_MAX {
+        if commands.len() == round.limits.switches_max {
             break;
         }
         if profile_changes::may_switch(round.state, tenant, bucket, conversion.to) {

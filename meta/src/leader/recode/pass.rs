@@ -14,8 +14,6 @@ use state::map::forwarding::key_of;
 use super::Round;
 use super::walk::{Passed, Walk};
 
-/// The steps of a walk that the search for one batch takes.
-const STEPS_MAX: usize = 256;
 /// The smallest disk holds the bytes of at least this many jobs.
 const JOBS_PER_DISK_MIN: u64 = 32;
 
@@ -95,7 +93,7 @@ impl Passes {
         {
             let Some(extent) = self.waiting.pop_front() else {
                 steps += 1;
-                if steps > STEPS_MAX {
+                if steps > round.limits.steps_max {
                     *has_more = true;
                     break;
                 }

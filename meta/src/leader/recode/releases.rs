@@ -15,11 +15,6 @@ use state::map::tasks::Task;
 
 use super::Round;
 
-/// The batches that one round looks at.
-const PAGE: usize = 16;
-/// The batches among which one round searches those with a shortened time.
-const SEARCH_PAGE: usize = 1024;
-
 /// The position in the queue of releases. The search passes a batch that has to wait, and starts over at the first one that is not due.
 #[derive(Default)]
 pub(super) struct Releases {
@@ -32,7 +27,7 @@ pub(super) struct Releases {
 
 impl Releases {
     pub(super) fn next<R>(&mut self, round: &Round<'_, R>) -> Result<Vec<Action>> {
-        let Round { state, kv, wall, .. } = *round;
+        let Round { state, kv, wall, limits, .. } = *round;
         let range = match self.after.take() {
             Some(after) => all_releases().after(&after),
             None => {
@@ -41,10 +36,12 @@ impl Releases {
             }
         };
         let mut commands = Vec::new();
-        for (place, (key, value)) in (1..).zip(kv.scan(t::SWAPS, &range, Order::Ascending, PAGE)?) {
+        for (place, (key, value)) in
+            (1..).zip(kv.scan(t::SWAPS, &range, Order::Ascending, limits.releases_max)?)
+        {
             let release: wire::ReleaseExtents = decode(t::SWAPS, value)?;
             self.judge(round, release, &mut commands)?;
-            if place == PAGE && release.due_ms <= state.retention_time_at(wall).as_millis() {
+            if place == limits.releases_max && release.due_ms <= state.retention_time_at(wall).as_millis() {
                 self.after = Some(key);
             }
         }
@@ -61,9 +58,10 @@ impl Releases {
             Some(after) => all_releases().after(&after),
             None => all_releases(),
         };
+        let limits = round.limits;
         let mut found = 0;
         for (place, (key, value)) in
-            (1..).zip(round.kv.scan(t::SWAPS, &range, Order::Ascending, SEARCH_PAGE)?)
+            (1..).zip(round.kv.scan(t::SWAPS, &range, Order::Ascending, limits.searched_releases_max)?)
         {
             let release: wire::ReleaseExtents = decode(t::SWAPS, value)?;
             let is_shortened = now_ms < release.due_ms && recode::due_ms(round.state, &release) <= now_ms;
@@ -71,7 +69,7 @@ impl Releases {
                 self.judge(round, release, commands)?;
                 found += 1;
             }
-            if found == PAGE || place == SEARCH_PAGE {
+            if found == limits.releases_max || place == limits.searched_releases_max {
                 self.shortened_after = Some(key);
                 break;
             }

@@ -10,9 +10,6 @@ use state::map::work::assign::can_be_made;
 
 use crate::leader::round::Round;
 
-/// Most groups that one round checks.
-const GROUPS_MAX: usize = 256;
-
 /// Moves slots of such groups. It remembers where the last search ended.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Legalizer {
@@ -22,7 +19,7 @@ pub(crate) struct Legalizer {
 impl Legalizer {
     /// Plans one move for each group that can make one now.
     pub(crate) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
-        for group in self.to_check(round.state) {
+        for group in self.to_check(round.state, round.limits.illegal_groups_max) {
             if round.left() == 0 {
                 break;
             }
@@ -35,12 +32,12 @@ impl Legalizer {
     }
 
     /// Groups below policy: those behind the last checked one, then those before it.
-    fn to_check<'a>(&self, state: &'a MetaState) -> Vec<&'a Group> {
+    fn to_check<'a>(&self, state: &'a MetaState, groups_max: usize) -> Vec<&'a Group> {
         let below = state.groups_below_policy();
         let behind = self.after.map_or(Bound::Unbounded, Bound::Excluded);
         let before = self.after.map_or(Bound::Excluded(GroupId(0)), Bound::Included);
         let ids = below.range((behind, Bound::Unbounded)).chain(below.range((Bound::Unbounded, before)));
-        ids.take(GROUPS_MAX).filter_map(|id| state.map().groups().get(id)).collect()
+        ids.take(groups_max).filter_map(|id| state.map().groups().get(id)).collect()
     }
 }
 

@@ -17,8 +17,6 @@ use tracing::info;
 
 use crate::leader::round::{DiskConditions, Round, leaving};
 
-/// Slots that one round checks.
-const SLOTS_MAX: usize = 64;
 /// Slots that leave one disk at a time.
 const LEAVING_MAX: usize = 4;
 
@@ -32,7 +30,7 @@ impl Reliever {
     /// Plans moves of slots whose repair does not fit on their disk.
     pub(crate) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
         let mut relieved = Vec::new();
-        for pair @ (disk, group) in self.to_check(round.conditions) {
+        for pair @ (disk, group) in self.to_check(round.conditions, round.limits.crowded_slots_max) {
             if round.left() == 0 {
                 break;
             }
@@ -46,11 +44,11 @@ impl Reliever {
     }
 
     /// Slots without room: those behind the last checked one, then those before it.
-    fn to_check(&self, conditions: &DiskConditions) -> Vec<(DiskId, GroupId)> {
+    fn to_check(&self, conditions: &DiskConditions, slots_max: usize) -> Vec<(DiskId, GroupId)> {
         let pairs = || conditions.without_room.iter().copied();
         let behind = pairs().filter(|pair| self.after.is_none_or(|after| *pair > after));
         let around = pairs().filter(|pair| self.after.is_some_and(|after| *pair <= after));
-        behind.chain(around).take(SLOTS_MAX).collect()
+        behind.chain(around).take(slots_max).collect()
     }
 }
 

@@ -21,9 +21,6 @@ use state::map::work::assign::{can_be_made, spare};
 
 use crate::leader::round::{DiskConditions, Round};
 
-/// Slots that one round checks. Half of them are the most urgent ones, and half are the other slots in turn.
-const SLOTS_MAX: usize = 1024;
-
 /// A slot that has to leave its disk. The first number is how many further slots its group may lose.
 type Ranked = (usize, DiskId, GroupId);
 
@@ -49,7 +46,7 @@ impl Replacer {
         if round.left() == 0 {
             return Ok(());
         }
-        let slots = self.to_check(round.state, round.conditions);
+        let slots = self.to_check(round.state, round.conditions, round.limits.lost_slots_max);
         let mut candidates: Vec<Candidate<'_>> = Vec::new();
         for (_, disk, group) in &slots {
             candidates.extend(candidate(round, *disk, *group)?);
@@ -70,7 +67,7 @@ impl Replacer {
     }
 
     /// Slots that have to leave their disks: the most urgent ones, then the others, beginning behind the last checked one.
-    fn to_check(&self, state: &MetaState, conditions: &DiskConditions) -> Vec<Ranked> {
+    fn to_check(&self, state: &MetaState, conditions: &DiskConditions, slots_max: usize) -> Vec<Ranked> {
         let mut slots: Vec<Ranked> = Vec::new();
         for &disk in conditions.out.union(&conditions.expected) {
             for group in state.map().groups_on(disk) {
@@ -82,11 +79,11 @@ impl Replacer {
         }
         slots.sort_unstable();
         // The first half keeps its rank. The others take turns, in case the urgent ones cannot move.
-        let urgent = slots.len().min(SLOTS_MAX / 2);
+        let urgent = slots.len().min(slots_max / 2);
         let (_, others) = slots.split_at_mut(urgent);
         let before = others.partition_point(|slot| self.after.is_some_and(|after| *slot <= after));
         others.rotate_left(before);
-        slots.truncate(SLOTS_MAX);
+        slots.truncate(slots_max);
         slots
     }
 }

@@ -57,7 +57,7 @@ pub(in crate::server) async fn lead<E: DaemonEnv>(service: Service<E>) {
         } else if term != Some(leadership.term) {
             info!(term = leadership.term, "this metadata server leads");
             term = Some(leadership.term);
-            memory = Memory::default();
+            memory = Memory { healer: Healer::with_limits(shared.options.rounds), ..Memory::default() };
         }
         let clock = shared.env.clock().clone();
         let (began, mut goes_on) = (clock.now(), false);

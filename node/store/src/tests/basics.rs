@@ -175,7 +175,7 @@ fn deletes_what_nobody_waits_for() {
 fn deletes_more_than_one_record_names() {
     let disk = SimDisk::scratch(80 * SEGMENT_BYTES);
     with(&disk, &kv(), async |store| {
-        let shards = u32::try_from(DELETE_BATCH + 10).unwrap();
+        let shards = u32::try_from(crate::StoreLimits::DEFAULT.delete_shards + 10).unwrap();
         for stripe in 0..shards {
             put(&store, name(1, 1, stripe, 0), &[5; 64]).await.unwrap();
         }

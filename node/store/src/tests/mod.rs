@@ -29,7 +29,6 @@ use tokio::task::yield_now;
 
 use crate::record::SegmentId;
 use crate::shard::RecordPlace;
-use crate::shards::DELETE_BATCH;
 use crate::superblock::Superblock;
 use crate::testing::block_on;
 use crate::*;

@@ -35,16 +35,14 @@ use batching::Batching;
 pub(super) use batching::UNFLUSHED_BYTES_MAX;
 
 const PAGE: u64 = PAGE_BYTES as u64;
-const BATCH_RECORDS: usize = 256;
 /// Records of at most `SMALL_BYTES` are combined into writes of at most `COMBINED_BYTES_MAX`.
 const SMALL_BYTES: usize = (64 << 10) + PAGE_BYTES;
 const COMBINED_BYTES_MAX: usize = 512 << 10;
 /// A batch with fewer bytes begins only when no other batch is under way.
 const ALONE_BYTES_MAX: u64 = 512 << 10;
-/// The index is flushed after this many segments, bytes or records of the log, whichever comes first.
+/// The index is flushed after this many segments or bytes of the log, or after the records that the limits allow.
 const CHECKPOINT_SEGMENTS: u64 = 8;
 const CHECKPOINT_BYTES: u64 = 64 << 20;
-const CHECKPOINT_RECORDS: u64 = 4096;
 
 /// The segment that is being compacted.
 pub(super) struct Victim<F> {
@@ -321,7 +319,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         };
         let mut bytes: u64 = asked.iter().map(bytes_of).sum();
         while bytes < self.batching.bytes
-            && asked.len() < BATCH_RECORDS
+            && asked.len() < self.inner.limits.batch_records
             && let Ok(request) = self.requests.try_recv()
         {
             bytes = bytes.saturating_add(bytes_of(&request));
@@ -447,7 +445,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         self.learned.1 = self.learned.1.saturating_add(effects.len() as u64);
         pending.answer(&result.and_then(|()| inner.learn(position, effects)));
         let bytes_max = CHECKPOINT_BYTES.min(CHECKPOINT_SEGMENTS * inner.segment_bytes);
-        if self.learned.0 >= bytes_max || self.learned.1 >= CHECKPOINT_RECORDS {
+        if self.learned.0 >= bytes_max || self.learned.1 >= inner.limits.checkpoint_records as u64 {
             self.learned = (0, 0);
             // A checkpoint that is under way, or waits, covers much of this one.
             self.checkpoint.try_send(()).ok();
