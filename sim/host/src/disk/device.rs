@@ -8,7 +8,7 @@ use env::disk::SILENCE_MAX;
 use env::{FileName, StorageError, StorageErrorKind};
 use tokio::sync::Notify;
 
-use super::faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskWitness};
+use super::faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskTrap, DiskWitness};
 use super::forensic::{ForensicDisk, Image};
 use super::platters::Platters;
 use super::state::{Loss, State, error};
@@ -142,6 +142,12 @@ impl DiskDevice {
     /// Sets a witness that observes each requested write. It may read the disk.
     pub fn set_witness(&self, witness: DiskWitness) {
         let before = self.with(|state| state.witness.replace(witness));
+        drop(before);
+    }
+
+    /// Sets a trap that may strike single calls.
+    pub fn set_trap(&self, trap: DiskTrap) {
+        let before = self.with(|state| state.trap.replace(trap));
         drop(before);
     }
 

@@ -1,9 +1,10 @@
 //! The faults of a disk.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use env::FileName;
+use env::{FileName, Priority};
 
 /// Changes or drops each write of a process. It gets the file, the offset and the bytes, which are whole pages, and
 /// returns the same number of bytes, or `None` to drop the write.
@@ -11,6 +12,33 @@ pub type DiskFilter = Arc<dyn Fn(&FileName, u64, Bytes) -> Option<Bytes> + Send 
 
 /// Observes each write of a process before it takes effect. It gets the file, the offset and the bytes.
 pub type DiskWitness = Arc<dyn Fn(&FileName, u64, &Bytes) + Send + Sync>;
+
+/// Sees each read, write, flush and creation of a file before it begins, and may strike it. It is called without any lock.
+pub type DiskTrap = Arc<dyn Fn(DiskCall, Priority) -> Option<Mishap> + Send + Sync>;
+
+/// A call that a [`DiskTrap`] can strike. Flushes and creations count with the priority of the disk's last write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskCall {
+    /// A batch of reads.
+    Read,
+    /// A batch of writes.
+    Write,
+    /// The flush of a file.
+    Flush,
+    /// The creation of a file.
+    Create,
+}
+
+/// The fate of a single call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mishap {
+    /// The call fails, as by the error rates of [`DiskFaults`]. Of a batch of reads, only one fails.
+    Fails,
+    /// The call is refused without any effect: a creation for lack of room, a transfer because too many wait. A flush fails.
+    Refused,
+    /// The call begins this much later. Other calls may overtake it.
+    Delayed(Duration),
+}
 
 /// The delays and error rates of a disk. Times are in microseconds, with both bounds included, and drawn for each
 /// operation. Rates ending in `_ppm` are in a million.

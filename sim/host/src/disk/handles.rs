@@ -10,6 +10,7 @@ use env::{
 };
 use proto::wire;
 
+use super::faults::{DiskCall, Mishap};
 use super::names::FileNumber;
 use super::platters::{Platters, Span};
 use super::session::{Operation, Session};
@@ -54,7 +55,17 @@ impl SimDisk {
         let bytes = if let Change::Create { bytes, .. } = &change { *bytes } else { 0 };
         let operation = Operation { what, to: name.as_str(), numbers: &[bytes] };
         self.0.begin(what).await;
-        self.0.change(&operation, change, ()).await
+        let mishap = match change {
+            Change::Create { .. } => self.0.pass_trap(DiskCall::Create, None).await,
+            _ => None,
+        };
+        match mishap {
+            Some(Mishap::Fails) => self.0.fail_change(&operation, change).await,
+            Some(Mishap::Refused) => {
+                self.0.refuse(&operation, error(StorageErrorKind::Full, "no room for the file"))
+            }
+            Some(Mishap::Delayed(_)) | None => self.0.change(&operation, change, ()).await,
+        }
     }
 
     fn file(&self, file: FileNumber, name: &FileName) -> SimFile {
@@ -152,11 +163,11 @@ impl Open {
         Span { file: self.file, offset, bytes: bytes as u64 }
     }
 
-    fn read_one(&self, state: &mut State, read: Read) -> Result<AlignedBuf, StorageError> {
+    fn read_one(&self, state: &mut State, read: Read, is_struck: bool) -> Result<AlignedBuf, StorageError> {
         let Read { offset, mut buf } = read;
         check_offset(offset)?;
         state.check()?;
-        let fails = self.session.device().0.failures.chance(state.faults.read_error_ppm);
+        let fails = is_struck || self.session.device().0.failures.chance(state.faults.read_error_ppm);
         if fails || !state.content(self.file)?.read(offset, &mut buf, false) {
             let what =
                 format!("{}/{} cannot be read at offset {offset}", self.session.device().path(), self.name);
@@ -197,28 +208,37 @@ impl DiskFile for SimFile {
             state.counters.patient_writes += is_patient;
             state.counters.patient_bytes += is_patient * numbers[3];
         });
+        let operation = self.0.operation("disk.write", &numbers);
+        let mishap = session.pass_trap(DiskCall::Write, Some(priority)).await;
         // The transfers may run in any order. If the batch fails or the process dies, some of them have been done.
-        session.admit(&self.0.operation("disk.write", &numbers))?;
+        session.admit(&operation, mishap)?;
         let spans = transfers.iter().map(|(offset, data)| self.0.span(*offset, data.len()));
         session.transfer(spans, MEDIUM.priority_of_write(priority), Platters::write).await;
         transfers = session.device().passed(&self.0.name, transfers);
         session.device().0.failures.shuffle(&mut transfers);
         let change = Change::Write { file: *file, transfers };
-        session.change(&self.0.operation("disk.write", &numbers), change, self.clone()).await.map(drop)
+        if mishap == Some(Mishap::Fails) {
+            return session.fail_change(&operation, change).await;
+        }
+        session.change(&operation, change, self.clone()).await.map(drop)
     }
 
     async fn read(&self, batch: Vec<Read>, priority: Priority) -> Vec<Result<AlignedBuf, StorageError>> {
         let numbers = self.0.transfers(batch.iter().map(|read| (read.offset, read.buf.capacity())));
         let operation = self.0.operation("disk.read", &numbers);
-        if self.0.session.admit(&operation).is_err() {
+        let mishap = self.0.session.pass_trap(DiskCall::Read, Some(priority)).await;
+        if self.0.session.admit(&operation, mishap).is_err() {
             let busy = || error(StorageErrorKind::Busy, "too much waits for the disk already");
             return batch.iter().map(|_| Err(busy())).collect();
         }
         let spans = batch.iter().map(|read| self.0.span(read.offset, read.buf.capacity()));
         self.0.session.transfer(spans, priority, Platters::read).await;
         let count = batch.len();
-        let all =
-            |state: &mut State| Ok(batch.into_iter().map(|read| self.0.read_one(state, read)).collect());
+        let struck = mishap.map(|_| self.0.session.device().0.failures.index(count));
+        let all = |state: &mut State| {
+            let reads = batch.into_iter().enumerate();
+            Ok(reads.map(|(place, read)| self.0.read_one(state, read, struck == Some(place))).collect())
+        };
         // Each transfer has its own result. The whole operation fails only if the disk does not respond.
         self.0.session.operate(&operation, all).await.unwrap_or_else(|silent| {
             (0..count).map(|_| Err(error(silent.kind(), silent.to_string()))).collect()

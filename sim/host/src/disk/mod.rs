@@ -36,6 +36,8 @@ mod turns;
 mod tests;
 
 pub use device::DiskDevice;
-pub use faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskWitness};
+pub use faults::{
+    Damage, DiskBugs, DiskCall, DiskCounters, DiskFaults, DiskFilter, DiskTrap, DiskWitness, Mishap,
+};
 pub use forensic::{ForensicDisk, ForensicFile};
 pub use handles::{SimDisk, SimDisks, SimFile};

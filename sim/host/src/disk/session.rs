@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use super::content::{FlushTicket, Survival};
 use super::device::{DiskDevice, Pace};
+use super::faults::{DiskCall, Mishap};
 use super::names::FileNumber;
 use super::platters::{Platters, Span};
 use super::state::{Change, Result, State, error};
@@ -213,15 +214,53 @@ impl Session {
         })
     }
 
-    /// Refuses a random share of transfer batches.
-    pub(super) fn admit(&self, operation: &Operation<'_>) -> Result<()> {
-        let busy_ppm = self.device.with(|state| state.faults.busy_ppm);
-        if busy_ppm == 0 || !self.device.0.failures.chance(busy_ppm) {
-            return Ok(());
+    /// Shows a call to the trap of the disk, and waits if the trap delays it. Returns any other mishap. A call without a
+    /// `priority` has that of the last write.
+    pub(super) async fn pass_trap(&self, call: DiskCall, priority: Option<Priority>) -> Option<Mishap> {
+        let (trap, priority) = self.device.with(|state| {
+            if call == DiskCall::Write {
+                state.write_priority = priority;
+            }
+            (state.trap.clone(), priority.or(state.write_priority))
+        });
+        let life = self.life.as_ref()?;
+        let trap = trap?;
+        match trap(call, priority?)? {
+            Mishap::Delayed(delay) => {
+                life.sleep(delay).await;
+                None
+            }
+            mishap => Some(mishap),
         }
-        let refused = error(StorageErrorKind::Busy, "too much waits for the disk already");
-        self.happened(operation, Some(&refused));
-        self.named(operation, Err(refused))
+    }
+
+    /// Refuses a random share of transfer batches, and a batch with that mishap.
+    pub(super) fn admit(&self, operation: &Operation<'_>, mishap: Option<Mishap>) -> Result<()> {
+        let busy_ppm = self.device.with(|state| state.faults.busy_ppm);
+        if mishap == Some(Mishap::Refused) || (busy_ppm > 0 && self.device.0.failures.chance(busy_ppm)) {
+            return self
+                .refuse(operation, error(StorageErrorKind::Busy, "too much waits for the disk already"));
+        }
+        Ok(())
+    }
+
+    /// Ends an operation at once with this error.
+    pub(super) fn refuse<T>(&self, operation: &Operation<'_>, refusal: StorageError) -> Result<T> {
+        self.happened(operation, Some(&refusal));
+        self.named(operation, Err(refusal))
+    }
+
+    /// Fails a change that has already begun. Any part of it takes effect.
+    pub(super) async fn fail_change<T>(&self, operation: &Operation<'_>, change: Change) -> Result<T> {
+        let _ = self.wait(operation.what, Pace::Transfer).await;
+        self.device.with(|state| {
+            if !self.reads_only && !state.read_only {
+                state.apply_partly(change, &self.device.0.failures);
+            }
+        });
+        let failed = self.refuse(operation, error(StorageErrorKind::Io, "a write failed"));
+        self.end(operation.what).await;
+        failed
     }
 
     /// Executes an operation that changes nothing, or everything at once.
@@ -301,25 +340,26 @@ impl Session {
     /// Makes all earlier writes to a file durable.
     pub(super) async fn flush(&self, operation: &Operation<'_>, file: FileNumber) -> Result<()> {
         self.begin(operation.what).await;
+        let fails = self.pass_trap(DiskCall::Flush, None).await.is_some();
         let ticket = self.device.with(|state| state.content(file).map(|content| content.begin_flush()));
         let answered = self.wait(operation.what, Pace::Flush).await;
         let result = self.device.with(|state| {
             answered?;
             state.counters.flushes += 1;
-            self.end_flush(state, file, ticket?)
+            self.end_flush(state, file, ticket?, fails)
         });
         self.happened(operation, result.as_ref().err());
         self.end(operation.what).await;
         self.named(operation, result)
     }
 
-    fn end_flush(&self, state: &mut State, file: FileNumber, ticket: FlushTicket) -> Result<()> {
+    fn end_flush(&self, state: &mut State, file: FileNumber, ticket: FlushTicket, fails: bool) -> Result<()> {
         let failures = &self.device.0.failures;
         if let Err(gone) = state.check() {
             state.content(file)?.fail_flush(ticket, Survival::Nothing, failures);
             return Err(gone);
         }
-        if failures.chance(state.faults.flush_error_ppm) {
+        if fails || failures.chance(state.faults.flush_error_ppm) {
             let settled = state.content(file)?.fail_flush(ticket, Survival::draw(failures), failures);
             self.device.probe(settled.lost > 0, "disk: a failed flush lost content");
             return Err(error(StorageErrorKind::Io, "a flush failed"));

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::buf::ALIGN_BYTES;
-use env::{FileName, Space, StorageError, StorageErrorKind};
+use env::{FileName, Priority, Space, StorageError, StorageErrorKind};
 
 use super::content::{Content, Settled, Survival, in_pages};
-use super::faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskWitness};
+use super::faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskTrap, DiskWitness};
 use super::names::{FileNumber, Names};
 use super::platters::Platters;
 use super::session::Session;
@@ -65,6 +65,9 @@ pub(super) struct State {
     pub(super) bugs: DiskBugs,
     pub(super) filter: Option<DiskFilter>,
     pub(super) witness: Option<DiskWitness>,
+    pub(super) trap: Option<DiskTrap>,
+    /// The priority of the last batch of writes.
+    pub(super) write_priority: Option<Priority>,
     pub(super) counters: DiskCounters,
     pub(super) gone: bool,
     /// Names of the operations that fail.

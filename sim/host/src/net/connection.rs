@@ -137,22 +137,22 @@ impl SimSend {
         Err(NetError::Lost("the stream is finished or was given up".to_owned()))
     }
 
-    /// Sends `bytes`, which the network and the tap may change.
-    async fn send(&mut self, bytes: Bytes) -> Result<(), NetError> {
+    /// Sends `bytes`, which the network and the taps may change.
+    async fn send(&mut self, mut bytes: Bytes) -> Result<(), NetError> {
         let End { conn, side, .. } = &*self.end;
         let network = conn.network();
         let fate = network.fate();
-        let bytes = match &fate.tap {
-            Some(tap) => match tap.message(self.describe(&bytes)) {
-                Verdict::Pass => bytes,
-                Verdict::Replace(bytes) => bytes,
+        for tap in fate.taps.iter().flatten() {
+            match tap.message(self.describe(&bytes)) {
+                Verdict::Pass => {}
+                Verdict::Replace(other) => bytes = other,
                 Verdict::Reset => {
                     conn.reset(*side, self.stream);
                     return Err(NetError::Reset);
                 }
-            },
-            None => bytes,
-        };
+                Verdict::Hold => conn.hold(*side, self.stream),
+            }
+        }
         self.writes += 1;
         let mut writing = Writing::new(bytes, fate.splits);
         if fate.breaks {

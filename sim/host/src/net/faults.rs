@@ -66,6 +66,21 @@ pub struct Sent<'a> {
     pub bytes: &'a Bytes,
 }
 
+impl Sent<'_> {
+    /// The direction of the stream to which the write belongs.
+    pub fn direction(&self) -> Direction {
+        Direction { connection: self.connection, stream: self.stream, is_from_opener: self.opener }
+    }
+}
+
+/// One direction of a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Direction {
+    pub(super) connection: u64,
+    pub(super) stream: u64,
+    pub(super) is_from_opener: bool,
+}
+
 /// The decision of a tap about a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -75,6 +90,9 @@ pub enum Verdict {
     Replace(Bytes),
     /// Reset the stream instead. To both sides, the other one seems to have reset it. The connection stays open.
     Reset,
+    /// Send the write, but let neither it nor the later writes of its direction arrive before
+    /// [`release`](super::Network::release), or before a cut of the link ends. Other streams go on.
+    Hold,
 }
 
 /// Observes each write of all connections before it is sent.

@@ -201,6 +201,39 @@ impl Conn {
         Ok(())
     }
 
+    /// Holds up the next writes of this end on the stream.
+    pub(super) fn hold(&self, side: Side, stream: StreamId) {
+        if let Some(stream) = self.state().streams.get_mut(&stream) {
+            stream.pipes[side.index()].hold();
+        }
+    }
+
+    /// Lets the writes arrive that were held up.
+    pub(super) fn release(&self, side: Side, stream: StreamId) {
+        let now = self.world().now();
+        let mut wakes = Wakes::new();
+        {
+            let mut state = self.state();
+            let at = self.transit(state.severed, side, now);
+            let State { ends, streams, .. } = &mut *state;
+            if let Some(stream) = streams.get_mut(&stream) {
+                let pipe = &mut stream.pipes[side.index()];
+                pipe.release_to_reader(at);
+                wakes.add(pipe.reader.take());
+            }
+            if stream.opener() == side {
+                let peer = &mut ends[side.other().index()];
+                for (arrival, number) in &mut peer.arrivals {
+                    if *number == stream.number() {
+                        *arrival = at.min(*arrival);
+                    }
+                }
+                wakes.add_all(&mut peer.acceptors.0);
+            }
+        }
+        wakes.wake();
+    }
+
     /// Resets the stream as its writer.
     pub(super) fn reset(&self, side: Side, stream: StreamId) {
         let now = self.world().now();

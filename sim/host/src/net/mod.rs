@@ -40,7 +40,7 @@ mod tests;
 mod wait;
 
 pub use connection::{SimConnection, SimRecv, SimSend};
-pub use faults::{Link, NetFaults, Sent, Tap, Verdict};
+pub use faults::{Direction, Link, NetFaults, Sent, Tap, Verdict};
 pub use listener::SimListener;
 pub use network::Network;
 pub use simnet::SimNet;

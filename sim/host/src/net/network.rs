@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use super::conn::{Conn, Side};
-use super::faults::{Link, NetFaults, Tap};
+use super::conn::{Conn, Side, StreamId};
+use super::faults::{Direction, Link, NetFaults, Tap};
 use super::listener::Inbox;
 use super::wait::STALLED;
 use crate::host::{Death, HostId, Life};
@@ -44,6 +44,7 @@ struct Wire {
     cuts: u64,
     has_tcp: bool,
     tap: Option<Arc<dyn Tap>>,
+    second_tap: Option<Arc<dyn Tap>>,
     /// The hosts whose bandwidth is limited.
     ports: BTreeMap<HostId, Port>,
     /// The rack of each host that is behind an uplink.
@@ -92,7 +93,8 @@ struct Registry {
 
 /// The random decisions about a write, made before it is sent.
 pub(super) struct WriteDraws {
-    pub(super) tap: Option<Arc<dyn Tap>>,
+    /// The taps, in the order in which they see the write.
+    pub(super) taps: [Option<Arc<dyn Tap>>; 2],
     pub(super) breaks: bool,
     pub(super) splits: bool,
 }
@@ -151,6 +153,21 @@ impl Network {
     pub fn set_tap(&self, tap: Option<Arc<dyn Tap>>) {
         let before = std::mem::replace(&mut lock(&self.wire).tap, tap);
         drop(before);
+    }
+
+    /// Sets a further tap, which observes each write as the first one has let it pass.
+    pub fn set_second_tap(&self, tap: Option<Arc<dyn Tap>>) {
+        let before = std::mem::replace(&mut lock(&self.wire).second_tap, tap);
+        drop(before);
+    }
+
+    /// Lets the writes arrive that a tap has held up. Nothing happens if their connection is gone.
+    pub fn release(&self, held: Direction) {
+        let conn = lock(&self.registry).conns.get(&held.connection).and_then(Weak::upgrade);
+        let Some(conn) = conn else { return };
+        let stream = StreamId(held.stream);
+        let writer = if held.is_from_opener { stream.opener() } else { stream.opener().other() };
+        conn.release(writer, stream);
     }
 
     /// Changes the link from one host to another.
@@ -358,12 +375,12 @@ impl Network {
 
     pub(super) fn fate(&self) -> WriteDraws {
         self.messages.fetch_add(1, Ordering::Relaxed);
-        let (tap, reset_ppm, split_ppm) = {
+        let (taps, reset_ppm, split_ppm) = {
             let wire = lock(&self.wire);
-            (wire.tap.clone(), wire.faults.reset_ppm, wire.faults.split_ppm)
+            ([wire.tap.clone(), wire.second_tap.clone()], wire.faults.reset_ppm, wire.faults.split_ppm)
         };
         let chance = |ppm| ppm > 0 && self.stream.chance(ppm);
-        WriteDraws { tap, breaks: chance(reset_ppm), splits: chance(split_ppm) }
+        WriteDraws { taps, breaks: chance(reset_ppm), splits: chance(split_ppm) }
     }
 
     /// A random time, at most `within` after `now`.

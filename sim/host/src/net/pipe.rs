@@ -116,6 +116,11 @@ impl Pipe {
         self.last_at
     }
 
+    /// Holds up all pieces that are sent from now on, as a cut link does.
+    pub(super) fn hold(&mut self) {
+        self.last_at = STALLED;
+    }
+
     /// Sends bytes that will never be received.
     pub(super) fn push_nowhere(&mut self, bytes: u64) {
         self.sent += bytes;

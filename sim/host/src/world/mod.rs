@@ -451,7 +451,8 @@ impl World {
         }
         lock(&self.0.ready).clear();
         lock(&self.0.timers).waiting.clear();
-        // Hosts refer to their world, so this breaks a reference cycle.
+        // Hosts and taps may refer to their world, so this breaks reference cycles.
+        self.network().set_second_tap(None);
         let hosts = std::mem::take(&mut *lock(&self.0.hosts));
         drop(hosts);
     }

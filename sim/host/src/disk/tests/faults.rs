@@ -54,6 +54,62 @@ async fn check_damaged(file: &SimFile) {
     assert_eq!(read(file, 3).await.unwrap(), vec![4; ALIGN_BYTES], "the rest is whole");
 }
 
+/// Strikes the next call of this kind, if it has the priority of a repair.
+fn strike_once(device: &DiskDevice, wanted: crate::disk::DiskCall, mishap: crate::disk::Mishap) {
+    let mishap = std::sync::Mutex::new(Some(mishap));
+    device.set_trap(std::sync::Arc::new(move |call, priority| {
+        crate::lock(&mishap).take_if(|_| call == wanted && priority == env::Priority::Repair)
+    }));
+}
+
+/// A trap strikes exactly one call, and only one read of a batch. Flushes and creations have the priority of the last write.
+#[test]
+fn traps() {
+    use env::Priority::{Client, Repair};
+
+    use crate::disk::{DiskCall, Mishap};
+
+    let (world, host, device) = machine(1, Schedule::Random);
+    let test = async {
+        let disk = open(&host.boot()).await;
+        let file = flushed(&disk, "a", &[1, 2, 3]).await;
+        let write_as = async |priority| {
+            let batch = vec![env::Write { offset: 0, buf: page(9) }];
+            file.write(batch, priority).await.map_err(|error| error.kind())
+        };
+        for (mishap, kind) in
+            [(Mishap::Fails, StorageErrorKind::Io), (Mishap::Refused, StorageErrorKind::Busy)]
+        {
+            strike_once(&device, DiskCall::Write, mishap);
+            assert_eq!(write_as(Client).await, Ok(()));
+            assert_eq!(write_as(Repair).await, Err(kind));
+            assert_eq!(write_as(Repair).await, Ok(()));
+        }
+
+        let delay = std::time::Duration::from_secs(2);
+        strike_once(&device, DiskCall::Write, Mishap::Delayed(delay));
+        let began = world.now();
+        assert_eq!(write_as(Repair).await, Ok(()));
+        assert!(world.now() >= began + delay);
+
+        strike_once(&device, DiskCall::Read, Mishap::Fails);
+        for failures in [1, 0] {
+            let batch = (0..3).map(|at| env::Read { offset: at * PAGE, buf: page(0) }).collect();
+            assert_eq!(file.read(batch, Repair).await.iter().filter(|read| read.is_err()).count(), failures);
+        }
+
+        strike_once(&device, DiskCall::Create, Mishap::Refused);
+        let refusal = disk.create(&name("b"), PAGE).await.err().map(|error| error.kind());
+        assert_eq!(refusal, Some(StorageErrorKind::Full));
+        assert!(disk.create(&name("b"), PAGE).await.is_ok());
+
+        strike_once(&device, DiskCall::Flush, Mishap::Fails);
+        assert!(file.flush().await.is_err());
+        assert!(file.flush().await.is_ok());
+    };
+    world.run(LIMIT, test).unwrap();
+}
+
 /// Damage beyond the end of a file, without any changed bit, or of a missing file has no effect.
 #[test]
 fn no_damage() {

@@ -235,6 +235,57 @@ fn taps() {
     }
 }
 
+/// Holds up the first request, or the first reply.
+struct Holder {
+    holds_request: bool,
+    held: Mutex<Option<crate::net::Direction>>,
+}
+
+impl Tap for Holder {
+    fn message(&self, sent: Sent<'_>) -> Verdict {
+        let mut held = lock(&self.held);
+        if held.is_some() || sent.opener != self.holds_request {
+            return Verdict::Pass;
+        }
+        *held = Some(sent.direction());
+        Verdict::Hold
+    }
+}
+
+/// A held request or reply arrives whole after its release, and not before. Other calls may overtake it.
+#[test]
+fn held_messages() {
+    for seed in 0..12 {
+        let scene = Scene::new(seed);
+        scene.serve();
+        let caller = scene.caller();
+        let holder = Arc::new(Holder { holds_request: seed % 2 == 0, held: Mutex::default() });
+        scene.run(async {
+            let call = || {
+                let payload = vec![Bytes::from_static(b"one"), Bytes::from_static(b"two")];
+                caller.call(&scene.target, write(1), payload, Duration::from_secs(60))
+            };
+            assert!(call().await.is_ok());
+            scene.world.network().set_second_tap(Some(holder.clone()));
+            let held_call = async {
+                assert_eq!(call().await.unwrap().payload, &b"owteno"[..], "seed {seed}");
+                scene.world.now()
+            };
+            let release = async {
+                scene.sleep_ms(1000).await;
+                if seed % 3 == 0 {
+                    assert!(call().await.is_ok(), "seed {seed}");
+                }
+                let held = lock(&holder.held).unwrap();
+                scene.world.network().release(held);
+                scene.world.now()
+            };
+            let (answered, released) = tokio::join!(biased; held_call, release);
+            assert!((released..released + Duration::from_secs(1)).contains(&answered), "seed {seed}");
+        });
+    }
+}
+
 /// Closed connections are removed.
 #[test]
 fn nothing_stays() {
