@@ -11,6 +11,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use sim::run::rehearsal::{Event, Rehearsal, rehearse};
 use sim::run::{RunOptions, VARIED, run};
 use sim::world::fault_class::FaultClass;
+use sim::world::limits::LIMITS;
 use sim::world::logs::PLANTED_PANIC;
 use sim::world::probes;
 use sim::world::recipe::{Recipe, SETTINGS};
@@ -359,7 +360,9 @@ fn list(what: Listed) -> String {
             plants::ALL.iter().map(|plant| format!("{}: {}", plant.name, plant.recipe)).collect()
         }
         Listed::Settings => {
-            SETTINGS.iter().map(|setting| format!("{}: {}", setting.name, setting.meaning)).collect()
+            let settings = SETTINGS.iter().map(|setting| format!("{}: {}", setting.name, setting.meaning));
+            let limits = LIMITS.iter().map(|limit| format!("{}: a limit: {}", limit.name, limit.meaning));
+            settings.chain(limits).collect()
         }
         Listed::Probes => probes::ALL.iter().map(|(name, meaning)| format!("{name}: {meaning}")).collect(),
         Listed::Checkers => checkers::TABLE

@@ -21,8 +21,8 @@ const VOLUME_BYTES: u64 = 1 << 30;
 /// A capacity that is smaller than the spare segments of any disk.
 const LIMITED: proto::ByteSize = proto::ByteSize(128 << 10);
 
-/// Applies the normal delays of the plan to the network, disks and stores. Called when the storm begins, and for each
-/// new machine or disk.
+/// Applies the normal delays of the plan to the network, disks and stores, and shows their calls to the traps. Called when
+/// the storm begins, and for each new machine or disk.
 pub(super) fn apply_normal_delays(cluster: &Cluster) {
     settle_network(cluster, &[]);
     for disk in victims::disks(cluster) {
@@ -30,6 +30,9 @@ pub(super) fn apply_normal_delays(cluster: &Cluster) {
     }
     for server in victims::servers(cluster) {
         settle_kv(cluster, server.host());
+    }
+    if cluster.plan.faults.keys().any(|class| class.is_aimed()) {
+        cluster.traps.install(cluster);
     }
 }
 
@@ -120,6 +123,11 @@ fn settle(cluster: &Cluster, changed: &ActiveFault) {
                 _ => None,
             });
             host.drift(last.unwrap_or(0));
+        }
+        ActiveFault::Trap(number) => {
+            if same.is_empty() {
+                cluster.traps.remove(&cluster.world, *number);
+            }
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use super::fault::{Fault, Outcome};
 use super::{
-    admin, clocks, damage, losses, metas, moves, network, operators, power, processes, requests, restores,
-    storage, stores,
+    admin, calls, clocks, damage, losses, metas, moves, network, operators, power, processes, requests,
+    restores, storage, stores,
 };
 use crate::world::fault_class::FaultClass;
 
@@ -71,6 +71,10 @@ fn perform(fault: &Fault<'_>) -> Outcome {
         FaultClass::BreakSnapshots => metas::break_snapshots(fault),
         FaultClass::Poison => metas::poison(fault),
         FaultClass::StrikeMove => moves::strike_move(fault),
+        FaultClass::CallFails => calls::fail(fault),
+        FaultClass::CallDelayed => calls::delay(fault),
+        FaultClass::DiskCall => calls::disk(fault),
+        FaultClass::DeathAtCall => calls::die(fault),
         // Features have no numbered faults.
         FaultClass::LyingMeta
         | FaultClass::Ransomware

@@ -12,11 +12,12 @@
 //! Operators act during the faults, too. They add, replace and restart machines ([`operators`], [`losses`], [`metas`]), and begin
 //! tasks such as drains of working disks and nodes ([`admin`]). They complete these tasks after the last fault.
 //!
-//! [`late`] has the clients and processes that send late or invalid requests.
+//! The faults in [`calls`] wait for a single call of background work. [`late`] has the clients and processes that send late or invalid requests.
 
 pub(crate) mod active;
 mod admin;
 mod budget;
+mod calls;
 mod calm;
 mod clocks;
 mod damage;

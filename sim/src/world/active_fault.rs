@@ -101,6 +101,8 @@ pub(crate) enum ActiveFault {
     Pause(Host),
     /// A clock runs too fast or too slow.
     Drift { host: Host, ppm: i32 },
+    /// The trap of the fault with this number waits for its call, or holds a message up.
+    Trap(u64),
 }
 
 /// The setting that a kind of faults changes.
@@ -122,6 +124,7 @@ pub(crate) enum Subject {
     VolumeFull(HostId),
     Pause(HostId),
     Drift(HostId),
+    Trap(u64),
 }
 
 /// The effects of all current faults, by the number of the fault.
@@ -149,6 +152,7 @@ impl ActiveFault {
             Self::VolumeFull(host) => Subject::VolumeFull(host.id()),
             Self::Pause(host) => Subject::Pause(host.id()),
             Self::Drift { host, .. } => Subject::Drift(host.id()),
+            Self::Trap(number) => Subject::Trap(*number),
         }
     }
 }

@@ -23,6 +23,7 @@ use crate::world::oracle::Surveyed;
 use crate::world::plan::{NodePlan, Plan};
 use crate::world::process::{Process, SECOND_PORT, lock};
 use crate::world::traffic::Traffic;
+use crate::world::traps::Traps;
 use crate::world::unrepaired_damage::UnrepairedDamage;
 use crate::world::verdict::Findings;
 use crate::world::versions::first_version;
@@ -114,6 +115,8 @@ pub struct Cluster {
     pub damage: Mutex<UnrepairedDamage>,
     /// The state of the fault injection.
     pub faults: FaultState,
+    /// The faults that wait for a single call.
+    pub(crate) traps: Arc<Traps>,
     /// The clients and nodes that repeat old or invalid requests.
     pub late: LateState,
     /// The last time at which a metadata server lost power.
@@ -171,6 +174,7 @@ impl Cluster {
             traffic: Mutex::default(),
             damage: Mutex::default(),
             faults: FaultState::default(),
+            traps: Arc::default(),
             late,
             meta_power_lost: Mutex::default(),
             furthest_applied: Mutex::default(),
@@ -317,12 +321,13 @@ impl Cluster {
         options.raft.entries_kept = tunables.snapshot_every;
         options.first_grace = tunables.grace;
         options.restore_step_versions = tunables.restore_step_versions;
+        tunables.limits.apply_to_meta(&mut options);
         match tunables.scale {
             Some(scale) => options.recoding.bytes_max /= scale,
             None => {
                 options.recoding.lease = RECODING_LEASE;
                 options.recoding.extents_max = options.recoding.extents_max.min(tunables.page_max);
-                options.recoding.stripes_max = tunables.run_shards as u64;
+                options.recoding.stripes_max = tunables.recoded_stripes_max;
             }
         }
         options.expiry_every = EXPIRY_EVERY;
@@ -419,7 +424,7 @@ impl Cluster {
         let late = "1-24".parse().ok().filter(|_| tunables.scrubs_late);
         options.scrub_hours = late.unwrap_or_else(|| hours_around(host.wall_ms()));
         options.queue_max = tunables.queue_max;
-        options.page_max = tunables.page_max;
+        options.limits = tunables.limits.of_node(tunables.page_max);
         options
     }
 

@@ -147,6 +147,14 @@ classes! {
     Poison = "poison",
     /// Disks of a group fail just when one of its slots begins to move.
     StrikeMove = "strike-move",
+    /// One request or answer of a repair, a move, a recoding, a drop or a scrub is lost, or the answer is a failure.
+    CallFails = "call-fails",
+    /// One such request or answer is held up, often until a slot of its group has moved or another server leads.
+    CallDelayed = "call-delayed",
+    /// One read, write or flush of a disk fails, is refused or is delayed, in the middle of such work.
+    DiskCall = "disk-call",
+    /// A server dies just before or after one such call.
+    DeathAtCall = "death-at-call",
     /// One metadata server lies. The run then has the phases of `run/byzantine`.
     LyingMeta = "lying-meta",
     /// An intruder attacks a tenant, and operators stop and undo the attack.
@@ -187,6 +195,11 @@ impl FaultClass {
     /// Returns true if the class neither destroys nor stops anything. Most runs have such classes.
     pub(crate) fn is_mild(self) -> bool {
         matches!(self, Self::MoveSlots | Self::LateRequests | Self::RudeClient | Self::OldWork)
+    }
+
+    /// Returns true if a fault of the class waits for a single call, and strikes only that.
+    pub(crate) fn is_aimed(self) -> bool {
+        matches!(self, Self::CallFails | Self::CallDelayed | Self::DiskCall | Self::DeathAtCall)
     }
 
     /// Returns true if the metadata or its time go back after such a fault. Only the checkers of an attack can follow that.

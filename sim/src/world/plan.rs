@@ -14,6 +14,7 @@ use store::superblock::segment_bytes;
 
 use crate::world::fault_class::FaultClass;
 use crate::world::focus::Focus;
+use crate::world::limits::SmallLimits;
 
 /// Everything that the seed determines before the run begins.
 #[derive(Clone, Debug, Serialize)]
@@ -131,7 +132,10 @@ pub struct Tunables {
     pub parity_period: Duration,
     /// Interval between two searches for orphaned shards.
     pub orphan_period: Duration,
-    /// The most work items, extents or shards on a page.
+    /// The limits of pages, batches and steps that are smaller than their defaults.
+    pub limits: SmallLimits,
+    /// The most work items, extents or shards on any page of a node, and in a job of a recoding. Only scenarios set it.
+    #[serde(skip)]
     pub page_max: usize,
     /// The most lost shards that wait for a report.
     pub queue_max: usize,
@@ -142,6 +146,8 @@ pub struct Tunables {
     pub bytes_in_flight: u64,
     /// The most shards of full length in a run.
     pub run_shards: usize,
+    /// The most stripes of an extent that a recoding writes.
+    pub recoded_stripes_max: u64,
     /// Timeout of a client's operation.
     pub timeout: Duration,
     /// The longest time that a put waits for its last shards.
@@ -211,8 +217,15 @@ impl Plan {
         let disk_bytes_min = u64::from(profile.shard_bytes) * shards;
         let racks = draw_racks(&root.fork("racks"), &profile, disk_bytes_min);
         let mut load = Load::draw(&root.fork("load"));
-        if room.chance(BULKY_PPM) {
-            load.size_max = load.size_max.max(BULKY_BYTES);
+        let is_bulky = room.chance(BULKY_PPM);
+        if is_bulky {
+            load.size_max = load.size_max.max(profile.bulky_bytes());
+        }
+        let is_crowded = root.fork("crowd").chance(CROWDED_PPM);
+        if is_crowded {
+            load.keys = load.keys.max(CROWDED_KEYS);
+        }
+        if is_bulky || is_crowded {
             // In a few groups, each slot has many extents.
             profile.slots_per_disk = profile.slots_per_disk.div_ceil(5);
         }
@@ -301,11 +314,13 @@ impl Plan {
                 audit_period: Duration::from_hours(14 * 24),
                 parity_period: PARITY_PERIOD,
                 orphan_period: Duration::from_hours(1),
+                limits: SmallLimits::default(),
                 page_max: usize::MAX,
                 queue_max: 4_096,
                 scrubs_late: false,
                 bytes_in_flight: 64 << 20,
                 run_shards: 2,
+                recoded_stripes_max: 2,
                 timeout: Duration::from_secs(10),
                 shard_timeout: Duration::from_secs(4),
                 extent_stripes_max: u64::MAX,
@@ -383,6 +398,12 @@ impl ProfilePlan {
         plain
     }
 
+    /// The size that objects need to have several runs, unless the stripes are very wide.
+    fn bulky_bytes(&self) -> u64 {
+        let stripe_bytes = u64::from(self.k) * u64::from(self.shard_bytes);
+        (3 * stripe_bytes).clamp(BULKY_BYTES.0, BULKY_BYTES.1)
+    }
+
     /// The number of arbitrary shards that may be lost.
     fn losses_max(&self) -> u64 {
         u64::from(self.m - self.local_groups.saturating_sub(1))
@@ -397,8 +418,12 @@ const WIDE_EVERY: u64 = 25;
 const LOCAL_GROUPS_PPM: u32 = 80_000;
 /// How often the load must include objects with whole stripes, so that the segments of logs are reused, in a million.
 const BULKY_PPM: u32 = 400_000;
-/// The maximum object size of such a load is at least this.
-const BULKY_BYTES: u64 = 500_000;
+/// The range for the least maximum object size of such a load.
+const BULKY_BYTES: (u64, u64) = (500_000, 800_000);
+/// How often few groups hold the objects of many keys, so that a slot has several pages and batches, in a million.
+const CROWDED_PPM: u32 = 450_000;
+/// The least number of keys of such a load.
+const CROWDED_KEYS: u64 = 24;
 /// The mean size of objects is roughly the largest size divided by this.
 const OF_LARGEST: u64 = 10;
 /// The most nodes of a rack.
@@ -491,7 +516,9 @@ impl Tunables {
             audit_period: ms(stream, 5_000, 30_000),
             orphan_period: ms(stream, 2_000, 20_000),
             bytes_in_flight: [SHARD_BYTES_MAX as u64, 64 << 20][stream.fork("bytes").index(2)],
-            run_shards: 1 + stream.index(5),
+            // Few extents have more than three stripes, and only a shorter run leaves a next one.
+            run_shards: [1, 1, 2, 2, 5][stream.index(5)],
+            recoded_stripes_max: [1, 2, 3, u64::MAX][stream.fork("recoded extents").index(4)],
             timeout: ms(stream, 5_000, 20_000),
             shard_timeout: ms(stream, 500, 4_000),
             // With the default period, only scrubs that an operator begins read all shards.
@@ -508,8 +535,9 @@ impl Tunables {
             page_bytes: [1_000, 4_000, PAGE_BYTES][stream.fork("pages").index(3)],
             delete_objects_per_s: [0, 20, 5_000][stream.fork("deletions").index(3)],
             scale: None,
-            page_max: [1, 2, 2, 3, 5, 1_000][stream.index(6)],
-            extent_stripes_max: [1, 2, 5, u64::MAX][stream.fork("extents").index(4)],
+            limits: SmallLimits::draw(&stream.fork("limits")),
+            page_max: usize::MAX,
+            extent_stripes_max: [1, 2, 3, 5, u64::MAX][stream.fork("extents").index(5)],
             part_time: Duration::from_millis([0, 20, 120_000, 120_000][stream.fork("parts").index(4)]),
         }
     }
@@ -560,11 +588,20 @@ const MILD_SHARE_PPM: u32 = 600_000;
 /// The smallest share of runs that have each class of operators' tasks, in a million.
 const OPERATOR_SHARE_PPM: u32 = 350_000;
 
+/// The classes that strike single calls, each with its share of the runs in a million, and its shortest mean interval in milliseconds.
+/// Such a fault does little harm and often waits in vain, so these classes are more frequent than others.
+const AIMED: [(FaultClass, u32, u64); 4] = [
+    (FaultClass::CallFails, 750_000, 250),
+    (FaultClass::CallDelayed, 700_000, 400),
+    (FaultClass::DiskCall, 700_000, 500),
+    (FaultClass::DeathAtCall, 550_000, 1_200),
+];
+
 /// Enables random features and classes, each with its own interval.
 fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
     let share = [100_000, 300_000, 500_000][stream.index(3)];
     let mut faults = BTreeMap::new();
-    for class in FaultClass::ALL {
+    for class in FaultClass::ALL.into_iter().filter(|class| !class.is_aimed()) {
         let pace = ms(stream, 1_500, 20_000);
         let (share, pace) =
             if class.is_mild() { (share.max(MILD_SHARE_PPM), pace / 2) } else { (share, pace) };
@@ -586,6 +623,11 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
         };
         if stream.chance(share) {
             faults.insert(class, pace);
+        }
+    }
+    for (class, share, pace_ms_min) in AIMED {
+        if stream.chance(share) {
+            faults.insert(class, ms(stream, pace_ms_min, 4 * pace_ms_min));
         }
     }
     // Only a new server gets a snapshot as files.

@@ -23,6 +23,8 @@ pub(crate) struct Reach {
     lives: BTreeMap<HostId, u64>,
     /// The starts of nodes that have met errors of a disk or an index. Such a disk may stay out of service until the next start.
     failed: BTreeSet<(HostId, u64)>,
+    /// The times until which single calls have disturbed machines. They may be in the future.
+    struck_until: BTreeMap<HostId, Duration>,
 }
 
 impl Reach {
@@ -65,7 +67,8 @@ impl Reach {
                     self.of_all = now;
                     continue;
                 }
-                ActiveFault::Drift { .. } => continue,
+                // A trap reports its own disturbance when it strikes.
+                ActiveFault::Drift { .. } | ActiveFault::Trap(_) => continue,
                 ActiveFault::Disk { disk, rates } => (&disk.host, !only_slows(rates)),
                 ActiveFault::Kv { host, rates } => (host, !only_slows(rates)),
                 ActiveFault::Pause(host) | ActiveFault::Firewall(host) | ActiveFault::VolumeFull(host) => {
@@ -90,8 +93,21 @@ impl Reach {
         self.of_host.extend(hosts.map(|host| (*host, now)));
     }
 
+    /// Notes that a single call disturbs the machine until this time.
+    pub(crate) fn note_strike(&mut self, host: &Host, until: Duration) {
+        let known = self.struck_until.entry(host.id()).or_default();
+        *known = until.max(*known);
+    }
+
+    /// Notes that a disk of the machine has failed a write, and may stay out of service until the next start.
+    pub(crate) fn note_failed_disk(&mut self, host: &Host) {
+        self.failed.insert((host.id(), host.lives()));
+    }
+
     /// Whether nothing has disturbed the machine since this time.
     pub(crate) fn is_steady(&self, host: &Host, since: Duration) -> bool {
-        self.of_all < since && self.of_host.get(&host.id()).is_some_and(|last| *last < since)
+        self.of_all < since
+            && self.of_host.get(&host.id()).is_some_and(|last| *last < since)
+            && self.struck_until.get(&host.id()).is_none_or(|until| *until < since)
     }
 }

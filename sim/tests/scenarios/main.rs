@@ -32,6 +32,7 @@ mod scrubs;
 mod seeds;
 mod seeks;
 mod silence;
+mod single_calls;
 mod small;
 mod undo;
 mod uploads;

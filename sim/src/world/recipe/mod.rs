@@ -5,8 +5,8 @@
 //! - `small` is a small cluster under a short, busy load, without faults and without a gateway.
 //! - `drawn` has the cluster, the load and the faults of the seed, but no Byzantine server, no attack and no vault.
 //!
-//! Each further word is a feature, a class of faults with its mean interval in milliseconds, one of the [`SETTINGS`] with its value,
-//! `lie=NAME` or `order=NAME`.
+//! Each further word is a feature, a class of faults with its mean interval in milliseconds, one of the [`SETTINGS`] or [`LIMITS`]
+//! with its value, `lie=NAME` or `order=NAME`.
 
 mod settings;
 
@@ -17,6 +17,7 @@ use clap::ValueEnum;
 
 use crate::world::fault_class::FaultClass;
 use crate::world::focus::{Lie, Order};
+use crate::world::limits::{LIMITS, Limit};
 use crate::world::plan::{Load, NodePlan, Plan, ProfilePlan};
 
 pub use settings::{SETTINGS, Setting};
@@ -32,6 +33,7 @@ pub struct Recipe {
     is_small: bool,
     faults: Vec<(FaultClass, Duration)>,
     settings: Vec<(&'static Setting, u32)>,
+    limits: Vec<(&'static Limit, usize)>,
     lies: Vec<Lie>,
     orders: Vec<Order>,
 }
@@ -67,6 +69,9 @@ impl Recipe {
         for (setting, value) in &self.settings {
             (setting.apply)(plan, *value);
         }
+        for (limit, value) in &self.limits {
+            plan.tunables.limits.set(limit, *value);
+        }
         plan.focus.lies.clone_from(&self.lies);
         plan.focus.orders.clone_from(&self.orders);
     }
@@ -80,6 +85,8 @@ impl Recipe {
             self.orders.push(variant(value)?);
         } else if let Some(setting) = SETTINGS.iter().find(|setting| setting.name == name) {
             self.settings.push((setting, setting.parse(value)?));
+        } else if let Some(limit) = LIMITS.iter().find(|limit| limit.name == name) {
+            self.limits.push((limit, small_value(limit, value)?));
         } else if let Ok(class) = name.parse() {
             self.faults.push((class, interval(value)?));
         } else {
@@ -113,6 +120,13 @@ fn interval(text: &str) -> Result<Duration, &'static str> {
         _ if text.is_empty() => Ok(PACE),
         Ok(ms @ 1..) => Ok(Duration::from_millis(ms)),
         _ => Err("a positive number of milliseconds"),
+    }
+}
+
+fn small_value(limit: &Limit, text: &str) -> Result<usize, String> {
+    match text.parse() {
+        Ok(value) if limit.small.contains(&value) => Ok(value),
+        _ => Err(format!("a number from {} to {}", limit.small.start(), limit.small.end())),
     }
 }
 
@@ -172,8 +186,18 @@ mod tests {
     /// The error names the wrong word.
     #[test]
     fn wrong_words_are_refused() {
-        for word in ["", "rain", "drain=0", "drain=x", "racks=0", "storm-s", "stops=2", "lie=white", "order"]
-        {
+        for word in [
+            "",
+            "rain",
+            "drain=0",
+            "drain=x",
+            "racks=0",
+            "storm-s",
+            "stops=2",
+            "work-page=0",
+            "lie=white",
+            "order",
+        ] {
             assert_eq!(format!("small,{word}").parse::<Recipe>().unwrap_err().word, word);
         }
         assert_eq!("drain".parse::<Recipe>().unwrap_err().word, "drain");
