@@ -516,8 +516,8 @@ impl Tunables {
             audit_period: ms(stream, 5_000, 30_000),
             orphan_period: ms(stream, 2_000, 20_000),
             bytes_in_flight: [SHARD_BYTES_MAX as u64, 64 << 20][stream.fork("bytes").index(2)],
-            // Few extents have more than three stripes, and only a shorter run leaves a next one.
-            run_shards: [1, 1, 2, 2, 5][stream.index(5)],
+            // Few extents have more than three stripes. A run of two has a middle, and leaves a next one.
+            run_shards: [1, 2, 2, 3, 5][stream.index(5)],
             recoded_stripes_max: [1, 2, 3, u64::MAX][stream.fork("recoded extents").index(4)],
             timeout: ms(stream, 5_000, 20_000),
             shard_timeout: ms(stream, 500, 4_000),
