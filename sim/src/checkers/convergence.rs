@@ -12,6 +12,7 @@ use crate::checkers::{durability, raft, rebalance, tasks};
 use crate::faults::leap;
 use crate::world::cluster::Cluster;
 use crate::world::excuse::Excuse;
+use crate::world::losses;
 use crate::world::oracle::{self, Rows};
 use crate::world::verdict::{Kind, millis};
 
@@ -67,7 +68,8 @@ async fn whole_within(cluster: &Cluster, limit: Duration, worst: Health) {
         if cluster.world.now() - began > limit {
             let text = format!("{} s after the last fault: {amiss}", limit.as_secs());
             cluster.findings.report(&cluster.world, Kind::Liveness, NAME, text);
-            return;
+            // A purge may remove a lost extent before the run ends.
+            return losses::report_lost_extent(cluster);
         }
         cluster.world.sleep(LOOK).await;
     }

@@ -4,27 +4,25 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Bucket, Cluster as Client, GetError, GetOptions, ObjectInfo, PutOptions};
+use client::{Bucket, Cluster as Client, GetError, GetOptions, ObjectInfo};
 use placement::Tolerance;
 use proto::limits::INLINE_BYTES_MAX;
 use simhost::{Death, DiskDevice, Host, SimEnv, Stream};
 
 use crate::faults;
-use crate::history::{Condition, Key, ObjectRead, Op, Outcome, content};
-use crate::load::ledger_receipt;
-use crate::load::verify::{Reading, VALUE, check_info};
+use crate::history::{Key, ObjectRead, Op, Outcome};
+use crate::load::stock::{self, AUDITOR};
+use crate::load::verify::{Reading, check_info};
 use crate::world::active_fault::DiskAt;
 use crate::world::cluster::{BUCKET, Cluster, TENANT};
 use crate::world::excuse::Excuse;
 use crate::world::oracle;
 use crate::world::process::lock;
-use crate::world::verdict::{AVAILABILITY, Kind};
+use crate::world::verdict::{AVAILABILITY, Checked, DURABILITY, Kind, require};
 
 /// The name of this checker in [`super::TABLE`].
-pub(super) const NAME: &str = "durability";
+pub(super) const NAME: &str = DURABILITY;
 
-/// The auditor's number among the clients.
-const AUDITOR: u32 = 0;
 /// Sizes of the objects that are put at the end: empty, in the metadata record, replicated, and erasure-coded.
 const SIZES: [u64; 4] = [0, 1_000, 6_000, 300_000];
 /// The time that clients need to notice that a machine is down.
@@ -49,29 +47,15 @@ impl Auditor {
     }
 
     /// Puts an object.
-    async fn put(&self, cluster: &Cluster, key: &Key, size: u64) -> Result<(), String> {
-        let (value, index) = {
-            let mut ledger = lock(&cluster.ledger);
-            let value = ledger.new_value();
-            let op = Op::Put { value, size, condition: Condition::Any };
-            (value, ledger.begin(AUDITOR, key.clone(), op, cluster.world.now()))
-        };
-        let mut bytes = vec![0; usize::try_from(size).unwrap_or(0)];
-        content::fill(value, 0, &mut bytes);
-        let mut options = PutOptions::default();
-        options.user_metadata.insert(VALUE.to_owned(), value.0.to_string());
-        let receipt = self.bucket.put(&key.name, bytes::Bytes::from(bytes), options).await;
-        let outcome = match &receipt {
-            Ok(receipt) => Outcome::Acknowledged(ledger_receipt(receipt)),
-            Err(_) => Outcome::Unknown,
-        };
-        lock(&cluster.ledger).end(index, outcome, cluster.world.now());
+    async fn put(&self, cluster: &Cluster, key: &Key, size: u64) -> Checked {
+        let receipt = stock::put(cluster, &self.bucket, key, size).await;
         let receipt = receipt.map_err(|error| format!("{key}: put of {size} bytes: {error}"))?;
         // Objects in the metadata record are lost with half of the voters.
         let most = u32::try_from(faults::voters(cluster).len().saturating_sub(1) / 2).unwrap_or(0);
-        if size <= INLINE_BYTES_MAX as u64 && receipt.tolerates.nodes != most {
-            return Err(format!("{key}: {most} metadata servers may be lost, its receipt says {receipt}"));
-        }
+        require!(
+            size > INLINE_BYTES_MAX as u64 || receipt.tolerates.nodes == most,
+            "{key}: {most} metadata servers may be lost, its receipt says {receipt}"
+        );
         Ok(())
     }
 
@@ -114,16 +98,15 @@ impl Auditor {
 
 /// The cluster completes new operations with objects of every kind.
 pub(super) async fn new_operations(cluster: &Arc<Cluster>) {
-    let broken = |text: String| cluster.findings.report(&cluster.world, Kind::Liveness, AVAILABILITY, text);
     let auditor = match Auditor::start(cluster).await {
         Ok(auditor) => auditor,
-        Err(error) => return broken(error),
+        Err(error) => return cluster.findings.report(&cluster.world, Kind::Liveness, AVAILABILITY, error),
     };
     for (number, size) in SIZES.into_iter().enumerate() {
         let Ok(name) = format!("audit/{number}").parse() else { continue };
         let key = Key { bucket: crate::load::BUCKET, name };
         if let Err(error) = auditor.put(cluster, &key, size).await {
-            broken(error);
+            cluster.findings.report_error(&cluster.world, AVAILABILITY, &*error);
         }
     }
     auditor.end();

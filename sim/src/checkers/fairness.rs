@@ -21,7 +21,7 @@ use crate::world::cluster::Cluster;
 use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle;
-use crate::world::verdict::Kind;
+use crate::world::verdict::{Kind, severity};
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "fairness";
@@ -62,7 +62,7 @@ pub(crate) async fn fairness(cluster: &Arc<Cluster>) {
         Ok(()) => cluster.world.probe("a modest tenant was timed beside a greedy one"),
         Err(error) if is_for_lack_of_room(&*error) => cluster.findings.excuse(Excuse::NoRoom),
         Err(error) => {
-            return cluster.findings.report(&cluster.world, Kind::Liveness, NAME, with_causes(&*error));
+            return cluster.findings.report_error(&cluster.world, NAME, &*error);
         }
     }
     hosts.iter().for_each(|host| host.kill(Death::Process));
@@ -129,6 +129,7 @@ impl Race<'_> {
         match results.into_iter().find_map(Result::err) {
             None => Ok(()),
             Some(error) if is_for_lack_of_room(&*error) => Err(error),
+            Some(error) if severity(&*error) == Kind::Correctness => Err(error),
             Some(error) => {
                 Err(format!("in a burst of {greed:?}, a request has failed: {}", with_causes(&*error)).into())
             }

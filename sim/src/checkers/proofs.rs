@@ -10,11 +10,11 @@ use proof::{Options, Progress, Prover, Report};
 use proto::{DiskId, ShardName, StripeIndex};
 use simhost::{Death, Host};
 
-use crate::model::{Checked, ensure};
+use crate::model::Checked;
 use crate::world::cluster::{Cluster, MISBEHAVING_BUCKET};
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle;
-use crate::world::verdict::Kind;
+use crate::world::verdict::{Kind, require};
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "proofs";
@@ -47,7 +47,7 @@ pub(crate) async fn after_healing(cluster: &Cluster) {
         let is_honest =
             |finding: &proof::Finding| finding.objects.iter().any(|it| it.bucket != MISBEHAVING_BUCKET);
         let finding = prove(cluster).await?.findings.into_iter().find(is_honest);
-        ensure!(finding.is_none(), "a proof of the healed cluster has found {finding:?}");
+        require!(finding.is_none(), "a proof of the healed cluster has found {finding:?}");
         Checked::Ok(())
     };
     let is_healed = !cluster.plan.beyond && cluster.findings.is_empty();
@@ -55,7 +55,7 @@ pub(crate) async fn after_healing(cluster: &Cluster) {
         && cluster.plan.has(FaultClass::Prove)
         && let Err(error) = checked.await
     {
-        cluster.findings.report(&cluster.world, Kind::Liveness, NAME, error.to_string());
+        cluster.findings.report_error(&cluster.world, NAME, &*error);
     }
 }
 

@@ -37,7 +37,8 @@ pub(super) fn check(cluster: &Cluster, latest: &Metadata, disks: &Disks) {
         let accounted = bytes(&mut wanted.values().copied());
         if leaked.is_empty() && !young && kept != accounted {
             let text = format!("{place} keeps shards of {kept} bytes, the metadata account for {accounted}");
-            cluster.findings.report(&cluster.world, Kind::Liveness, NAME, text);
+            // Without leaked shards, a difference means that a shard is absent or has a wrong length.
+            cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
         }
     }
 }

@@ -26,6 +26,7 @@ mod put;
 mod read;
 mod running;
 mod source;
+pub(crate) mod stock;
 mod worker;
 mod workload;
 

@@ -20,7 +20,6 @@ use crate::load::portal::Member;
 use crate::model::{Checked, ensure, message};
 use crate::world::cluster::{Cluster, TENANT};
 use crate::world::fault_class::FaultClass;
-use crate::world::verdict::Kind;
 
 /// The intruder stops after this time. The grace period has to last until the freeze.
 const ATTACK_TIME: Duration = Duration::from_secs(3);
@@ -33,7 +32,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>) {
     cluster.world.event(None, "phase", &[8], || "incident".to_owned());
     match attack_and_restore(cluster).await {
         Ok(()) => checkers::whole_again(cluster, HEALING_LIMIT).await,
-        Err(error) => cluster.findings.report(&cluster.world, Kind::Liveness, RESTORE, error.to_string()),
+        Err(error) => cluster.findings.report_error(&cluster.world, RESTORE, &*error),
     }
 }
 

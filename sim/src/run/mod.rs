@@ -53,8 +53,8 @@ use crate::world::fault_class::FaultClass;
 use crate::world::plan::Plan;
 use crate::world::process::lock;
 use crate::world::recipe::{PACE, Recipe};
-use crate::world::verdict::{Kind, Report, millis};
-use crate::world::{logs, oracle, probes};
+use crate::world::verdict::{Kind, Report, millis, severity};
+use crate::world::{logs, losses, oracle, probes};
 use attack::Attack;
 use vault::Sites;
 
@@ -183,7 +183,7 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
     world.event(None, "phase", &[1], || format!("founding: {plan:?}"));
     let (attack, sites, importer) = match found(cluster, options).await {
         Ok(features) => features,
-        Err(error) => return cluster.findings.report(world, Kind::Liveness, "founding", error.to_string()),
+        Err(error) => return cluster.findings.report_error(world, "founding", &*error),
     };
     let checks = (!plan.focus.is_alone).then(|| (checkers::watch(cluster), checkers::rules::start(cluster)));
     let load = plan.has(FaultClass::Clients).then(|| load::start(cluster));
@@ -266,13 +266,14 @@ async fn import(cluster: &Cluster, importer: &Importer) {
     }
     let finished =
         cluster.persist(HEALING_LIMIT, Duration::from_secs(3), async || importer.finish(true).await);
-    if let Err(failure) = finished.await.map_err(|error| with_causes(&*error)) {
+    if let Err(error) = finished.await {
+        let failure = with_causes(&*error);
         if failure.contains(ErrorCode::ClusterFull.name()) {
             cluster.findings.excuse(Excuse::NoRoom);
         } else if importer.is_too_early(&failure) {
             cluster.findings.excuse(Excuse::SourceAhead);
         } else {
-            return report(Kind::Liveness, failure);
+            return report(severity(&*error), failure);
         }
         return importer.is_postponed.store(true, Ordering::Relaxed);
     }
@@ -310,7 +311,7 @@ async fn heal_and_audit(
         && let Err(error) =
             cluster.persist(HEALING_LIMIT, Duration::from_secs(3), async || importer.finish(true).await).await
     {
-        cluster.findings.report(&cluster.world, Kind::Liveness, import::NAME, with_causes(&*error));
+        cluster.findings.report_error(&cluster.world, import::NAME, &*error);
     }
     proofs::after_healing(cluster).await;
     checkers::scrub(cluster).await;
@@ -340,6 +341,10 @@ fn judge_end(cluster: &Cluster, ended: Result<(), Stuck>) {
             let text = format!("the run did not end within {} s of virtual time", RUN_LIMIT.as_secs());
             findings.report(&cluster.world, Kind::Liveness, "no deadlock", text);
         }
+    }
+    // Whatever has not ended may have waited for data that is gone.
+    if findings.all().first().is_some_and(|worst| worst.kind == Kind::Liveness) {
+        losses::report_lost_extent(cluster);
     }
 }
 

@@ -15,12 +15,12 @@ use super::attack::contents::rows;
 use super::options::HEALING_LIMIT;
 use crate::checkers::recoding::NAME;
 use crate::faults;
-use crate::model::{Checked, GUESTS, ensure, message};
+use crate::model::{Checked, GUESTS, message};
 use crate::world::cluster::{BUCKET, Cluster, MISBEHAVING_BUCKET, PROFILE, TENANT};
 use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle::{self, Metadata};
-use crate::world::verdict::{Kind, millis};
+use crate::world::verdict::{millis, require};
 
 /// The name of the second profile.
 pub(super) const OTHER: &str = "recoded";
@@ -176,7 +176,7 @@ pub(super) async fn end(cluster: &Cluster) {
         Checked::Ok(())
     };
     if let Err(error) = ended.await {
-        cluster.findings.report(&cluster.world, Kind::Liveness, NAME, error.to_string());
+        cluster.findings.report_error(&cluster.world, NAME, &*error);
     }
 }
 
@@ -234,7 +234,7 @@ fn check_done(latest: &Metadata, task: &wire::Task) -> Checked {
     let map = latest.machine.map();
     for group in groups {
         let profile = map.groups().get(&group).and_then(|group| map.profiles().get(&group.profile));
-        ensure!(
+        require!(
             profile.is_some_and(|it| it.name().as_str().starts_with(&order.to)),
             "{task:?} has left an extent in group {group}"
         );

@@ -26,7 +26,7 @@ use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle::{self, Committed, Metadata, metadata};
 use crate::world::process::lock;
-use crate::world::verdict::{Kind, RESTORED, millis};
+use crate::world::verdict::{Kind, RESTORED, Violation, millis, require};
 
 /// Each step succeeds within this time.
 const LIMIT: Duration = Duration::from_secs(240);
@@ -59,9 +59,7 @@ pub(super) async fn back_up(cluster: &Cluster) -> Backup {
 pub(super) async fn recover(cluster: &Arc<Cluster>, backup: Backup) -> Option<client::Cluster<SimEnv>> {
     cluster.world.event(None, "phase", &[7], || "the metadata is lost".to_owned());
     let recovered = steps(cluster, backup).await;
-    recovered
-        .map_err(|error| cluster.findings.report(&cluster.world, Kind::Liveness, RESTORED, error.to_string()))
-        .ok()
+    recovered.map_err(|error| cluster.findings.report_error(&cluster.world, RESTORED, &*error)).ok()
 }
 
 async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked<client::Cluster<SimEnv>> {
@@ -138,11 +136,11 @@ fn check_numbers(lost: &Metadata, restored: &Metadata) -> Checked {
     let numbers =
         |it: &Metadata| [("map version", it.machine.totals().map_version), ("version", it.last_version())];
     for ((name, was), (_, is)) in numbers(lost).into_iter().zip(numbers(restored)) {
-        ensure!(is > was, "the {name} was {was} before the loss, and is {is} after the restore");
+        require!(is > was, "the {name} was {was} before the loss, and is {is} after the restore");
     }
     for (id, group) in restored.machine.map().groups() {
         let was = lost.machine.map().groups().get(id).map(|group| group.epoch);
-        ensure!(
+        require!(
             Some(group.epoch) > was,
             "group {id} had the epoch {was:?}, and is restored with {}",
             group.epoch
@@ -171,7 +169,8 @@ fn compare_salvaged(cluster: &Cluster, originals: &[wire::ObjectRow]) -> Checked
             first.is_some_and(|id| id.to_string() == *put) && original.s3.iter().all(|facts| facts.parts == 0)
         };
         if let Some(original) = originals.iter().find(is_original) {
-            same(&format!("the salvaged put {put}"), facts(&row), facts(original))?;
+            same(&format!("the salvaged put {put}"), facts(&row), facts(original))
+                .map_err(|error| Violation(error.to_string()))?;
             cluster.world.probe("a salvaged version was compared with the lost one");
         }
     }
@@ -242,7 +241,7 @@ async fn salvage(
     for info in lost {
         let fates = Vec::from_iter(fates.iter().filter(|(key, _)| *key == info.key));
         let is_back = has_content(cluster, bucket, info).await;
-        ensure!(
+        require!(
             matches!(is_back, Ok(true)),
             "{} is not back: {is_back:?}; the salvage says {fates:?}",
             info.key
@@ -250,7 +249,8 @@ async fn salvage(
         cluster.world.probe("a salvage took an object back");
     }
     fates.retain(|(_, fate)| matches!(fate, Fate::Rebuilt | Fate::Failed(_)));
-    are_rebuilt(cluster, before).map_err(|error| format!("{error}; the salvage says {fates:?}").into())
+    are_rebuilt(cluster, before)
+        .map_err(|error| Violation(format!("{error}; the salvage says {fates:?}")).into())
 }
 
 /// The extents that were released after the backup have shards again, if the restored map has a disk for each of their slots.
@@ -265,7 +265,7 @@ fn are_rebuilt(cluster: &Cluster, before: &Metadata) -> Checked {
         latest.committed().iter().filter(|it| it.group.disks().all(exists) && has_hints(it.row.bucket))
     {
         if before.is_released(extent.group.id, extent.id) && !latest.is_recoded(extent.group.id, extent.id) {
-            ensure!(
+            require!(
                 latest.is_decodable(&disks, extent),
                 "extent {} of {:?} is not rebuilt",
                 extent.id,

@@ -16,6 +16,7 @@ pub mod focus;
 pub mod late_state;
 pub(crate) mod log_pages;
 pub mod logs;
+pub(crate) mod losses;
 pub mod oracle;
 pub mod plan;
 pub mod probes;

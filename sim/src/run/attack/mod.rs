@@ -264,7 +264,7 @@ impl Attack {
 
     fn report_failure(&self, checker: &'static str, outcome: Outcome) {
         if let Err(error) = outcome {
-            self.cluster.findings.report(&self.cluster.world, Kind::Liveness, checker, error.to_string());
+            self.cluster.findings.report_error(&self.cluster.world, checker, &*error);
         }
     }
 

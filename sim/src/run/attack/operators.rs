@@ -17,6 +17,7 @@ use crate::checkers::attack::RESTORE;
 use crate::run::options::HEALING_LIMIT;
 use crate::world::focus::Order;
 use crate::world::process::lock;
+use crate::world::verdict::Violation;
 
 /// Timeout for one attempt of a command.
 const TIMEOUT: Duration = Duration::from_secs(4);
@@ -276,7 +277,7 @@ impl Attack {
             };
         // The leader dates a version by the clocks of a majority, which it knows only to a few milliseconds.
         if !(before_ms - 10..=self.now_ms()).contains(&receipt.modified.as_millis()) {
-            return Err(format!("a new version has the time {}", receipt.modified).into());
+            return Err(Violation(format!("a new version has the time {}", receipt.modified)).into());
         }
         // The real time during which cluster time stood still may stay held back, and the lock ends that much later.
         let limit = super::RECOVERY_LIMIT + self.cluster.world.now();

@@ -27,7 +27,7 @@ use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::plan::NodePlan;
 use crate::world::process::lock;
-use crate::world::verdict::Kind;
+use crate::world::verdict::{Kind, require};
 use operator::Ending;
 use towns::{BUCKETS, TENANTS, Towns};
 
@@ -67,7 +67,7 @@ pub(super) async fn run(main: &Arc<Cluster>) {
     main.findings.excuse(Excuse::RanAlone);
     main.faults.note_work(FaultClass::UndoDrill);
     if let Err(error) = play(main).await {
-        main.findings.report(&main.world, Kind::Liveness, RECOVERED, proto::text::with_causes(&*error));
+        main.findings.report_error(&main.world, RECOVERED, &*error);
     }
 }
 
@@ -361,7 +361,7 @@ impl Drill {
                 // The operator has taken each step, so only the lack of a copy excuses an unreadable version.
                 let mut unreadable = account.tenants.values().flat_map(|it| &it.outcome.read.examples);
                 let unexcused = unreadable.find(|it| !it.reason.contains("the vault has no copy"));
-                ensure!(unexcused.is_none(), "a version was not repaired: {unexcused:?}");
+                require!(unexcused.is_none(), "a version was not repaired: {unexcused:?}");
             }
             Verdict::InDoubt | Verdict::NothingFound => world.probe("a recovery named doubts"),
         }

@@ -30,7 +30,6 @@ use crate::model::Checked;
 use crate::world::cluster::Cluster;
 use crate::world::excuse::Excuse;
 use crate::world::plan::Plan;
-use crate::world::verdict::Kind;
 use intruder::Intruder;
 use operator::{Ending, Operator};
 use oracle::Oracle;
@@ -64,7 +63,7 @@ pub(super) fn isolate(plan: &mut Plan) {
 pub(super) async fn run(cluster: &Arc<Cluster>, options: &RunOptions) {
     cluster.findings.excuse(Excuse::RanAlone);
     if let Err(error) = play(cluster, options).await {
-        cluster.findings.report(&cluster.world, Kind::Liveness, ADVICE, error.to_string());
+        cluster.findings.report_error(&cluster.world, ADVICE, &*error);
     }
 }
 

@@ -43,7 +43,7 @@ use crate::world::focus::Focus;
 use crate::world::oracle;
 use crate::world::plan::{NodePlan, Plan, ProfilePlan};
 use crate::world::process::{Process, lock};
-use crate::world::verdict::Kind;
+use crate::world::verdict::{Kind, Violation, severity};
 use crate::{faults, plants};
 use model::{Model, Write, same_contents};
 
@@ -61,13 +61,16 @@ const STEP_LIMIT: Duration = Duration::from_secs(90);
 type Outcome = Result<(), (&'static str, String)>;
 
 trait Blame {
-    /// Makes an error a finding of this checker.
+    /// Makes an error a finding of this checker. Lost or wrong data is never a mere delay of the copies.
     fn blame(self, checker: &'static str) -> Outcome;
 }
 
 impl Blame for Checked {
     fn blame(self, checker: &'static str) -> Outcome {
-        self.map_err(|error| (checker, proto::text::with_causes(&*error)))
+        self.map_err(|error| {
+            let is_wrong_copy = checker == LIVE && severity(&*error) == Kind::Correctness;
+            (if is_wrong_copy { EXACT } else { checker }, proto::text::with_causes(&*error))
+        })
     }
 }
 
@@ -302,7 +305,8 @@ impl Sites {
             self.persist(is_current).await?;
         }
         same("the failures of the second round", self.rounds(vault).await?.0, Vec::new())?;
-        is_current().await
+        // The rounds claim to have copied everything, so a difference is no delay.
+        is_current().await.map_err(|error| Violation(error.to_string()).into())
     }
 
     /// Makes two rounds. Returns the failures of the second one, and the bytes of both.
