@@ -81,6 +81,8 @@ pub struct Report {
     pub faults: BTreeMap<String, u64>,
     /// The features of the plan.
     pub features: Vec<String>,
+    /// Those of these features that have done no real work.
+    pub idle: Vec<String>,
     /// Each feature that has worked, with the features and faults that it has met on the same data.
     pub crossed: Vec<[String; 2]>,
     /// Number of uses of each excuse.

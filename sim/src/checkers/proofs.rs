@@ -27,7 +27,10 @@ type Shortfall = (DiskId, ShardName, Option<(FileName, u64)>);
 pub(crate) async fn during_faults(cluster: &Cluster) {
     let draws = cluster.world.stream(NAME);
     while cluster.plan.has(FaultClass::Prove) && !cluster.faults.is_calm() {
-        cluster.world.sleep(Duration::from_millis(draws.between(1_000, 12_000))).await;
+        // A short storm would otherwise end before the first proof.
+        let pause_ms_max =
+            if cluster.faults.has_worked_during_faults(FaultClass::Prove) { 12_000 } else { 3_000 };
+        cluster.world.sleep(Duration::from_millis(draws.between(1_000, pause_ms_max))).await;
         let before = shortfalls(cluster);
         let Ok(report) = prove(cluster).await else { continue };
         for (disk, shard, _) in before.intersection(&shortfalls(cluster)) {

@@ -33,7 +33,10 @@ pub(crate) async fn during_faults(cluster: &Cluster) {
     while cluster.plan.has(FaultClass::Reports) && !cluster.faults.is_calm() {
         cluster.world.sleep(PAUSE).await;
         let mut checked = deaths.check(cluster).await;
-        if checked.is_ok() && draws.chance(COMPARED_PPM) {
+        // Few answers in a busy cluster can be compared, so the operator tries each one until that has happened once.
+        let is_due =
+            draws.chance(COMPARED_PPM) || !cluster.faults.has_worked_during_faults(FaultClass::Reports);
+        if checked.is_ok() && is_due {
             checked = check_tolerance(cluster, &draws).await;
         }
         if let Err(error) = checked {

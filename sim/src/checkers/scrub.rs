@@ -77,10 +77,7 @@ async fn finds_wrong_shards(cluster: &Arc<Cluster>, draws: &Stream) -> Result<()
         whole_again(cluster, LIMIT).await;
     }
     if draws.fork("moves").chance(MOVES_PPM) {
-        for wrong_shard in &wrong_shards {
-            faults::move_off(cluster, wrong_shard.shard.group, wrong_shard.shard.slot).await;
-        }
-        whole_again(cluster, LIMIT).await;
+        move_away(cluster, &wrong_shards).await.map_err(|text| (Kind::Correctness, text))?;
     }
     let liveness = |text| (Kind::Liveness, text);
     let wrong = |text| (Kind::Correctness, text);
@@ -112,6 +109,28 @@ async fn finds_wrong_shards(cluster: &Arc<Cluster>, draws: &Stream) -> Result<()
     }
     late::end(cluster);
     lock(&cluster.damage).wrong_shards.clear();
+    Ok(())
+}
+
+/// Moves the wrong shards. With the writer's digests, the new disk has to reconstruct such a shard instead of copying it.
+async fn move_away(cluster: &Cluster, wrong_shards: &[WrongShard]) -> Result<(), String> {
+    // A node takes the copy if it cannot read the other shards.
+    let has_quiet_network = cluster.plan.network.reset_ppm == 0 && cluster.plan.network.spike_ppm == 0;
+    let places = Vec::from_iter(wrong_shards.iter().map(|it| disk_of(cluster, &it.shard)));
+    for wrong_shard in wrong_shards {
+        faults::move_off(cluster, wrong_shard.shard.group, wrong_shard.shard.slot).await;
+    }
+    whole_again(cluster, LIMIT).await;
+    for (wrong_shard, before) in wrong_shards.iter().zip(places) {
+        let after = disk_of(cluster, &wrong_shard.shard);
+        if let Some((disk, _)) = after.filter(|_| after != before && wrong_shard.is_told && has_quiet_network)
+        {
+            let found = late::digest_of(cluster, disk, &wrong_shard.shard).await;
+            if found.is_some_and(|found| found != wrong_shard.right()) {
+                return Err(format!("the wrong shard {} was copied to disk {disk}", wrong_shard.shard));
+            }
+        }
+    }
     Ok(())
 }
 

@@ -17,10 +17,10 @@ use crate::world::cluster::{BUCKET, Cluster, TENANT};
 use crate::world::oracle::{self, Disks};
 use crate::world::process::lock;
 use crate::world::traffic::State;
-use crate::world::verdict::Kind;
+use crate::world::verdict::{Kind, SHARDS};
 
 /// The name of this checker in [`super::TABLE`].
-pub(super) const NAME: &str = "shards";
+pub(super) const NAME: &str = SHARDS;
 
 /// Computes the shards of a commit that has succeeded, and compares them with those that nodes have acknowledged.
 pub(super) fn check_commit(state: &mut State, commit: &wire::CommitObject) -> Checked {

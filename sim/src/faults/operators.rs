@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use client::Admin;
 use proto::MetaId;
-use simhost::SimEnv;
+use simhost::{SimEnv, Stream};
 
 use super::metas::{self, Change};
 use super::victims;
@@ -23,6 +23,25 @@ use crate::world::plan::NodePlan;
 const RETRY: Duration = Duration::from_secs(1);
 /// The most nodes that are added in a run.
 const NODES_ADDED_MAX: usize = 4;
+
+/// How often an operator is slow between two steps, in a million.
+const SLOW_PPM: u32 = 300_000;
+/// The shortest and the longest time that a slow operator takes, in milliseconds.
+const SLOW_MS: (u64, u64) = (1_000, 15_000);
+
+impl Cluster {
+    /// Sometimes lets seconds pass between two steps of an operator, so that the cluster has changed by the second step. The
+    /// pause ends with the faults.
+    pub(crate) async fn hesitate(&self, draws: &Stream) {
+        if !draws.chance(SLOW_PPM) {
+            return;
+        }
+        let until = self.world.now() + Duration::from_millis(draws.between(SLOW_MS.0, SLOW_MS.1));
+        while self.world.now() < until && !self.faults.is_calm() {
+            self.world.sleep(RETRY).await;
+        }
+    }
+}
 
 /// Counts an operator as busy until it is dropped.
 struct Busy(Arc<Cluster>);

@@ -266,10 +266,14 @@ async fn work(cluster: &Cluster, env: &SimEnv, draws: &Stream, bursts: &AtomicU6
         return Ok(());
     }
     let connections = Tenant::greedy(cluster, env, CONNECTIONS / 4).await?;
+    let mut has_room = true;
     if let Some(first) = connections.first()
         && first.bucket.head(&KEPT.parse()?).await.is_err()
     {
-        first.prepare().await?;
+        match first.prepare().await {
+            Err(_) if cluster.plan.may_fill_disks() => has_room = false,
+            prepared => prepared?,
+        }
     }
     loop {
         let pause_ms = draws.below(millis(cluster.plan.storm / STORM_BURSTS).max(1));
@@ -278,6 +282,8 @@ async fn work(cluster: &Cluster, env: &SimEnv, draws: &Stream, bursts: &AtomicU6
             return Ok(());
         }
         bursts.fetch_add(1, Ordering::Relaxed);
-        burst(&connections, Greed::draw(draws), STORM_DIVISOR).await;
+        // The smallest objects need no room on the disks.
+        let greed = if has_room { Greed::draw(draws) } else { Greed::TinyPuts };
+        burst(&connections, greed, STORM_DIVISOR).await;
     }
 }

@@ -34,13 +34,14 @@ impl<C: Clock> ValueSource<C> {
             SourceBehaviour::Pieces(piece) => (piece, 0, Duration::ZERO),
             SourceBehaviour::Slow { piece, pauses, pause } => (piece, pauses, pause),
             SourceBehaviour::Stalls { pause, .. } => (usize::MAX, 0, pause),
-            SourceBehaviour::Plain | SourceBehaviour::Fails(_) | SourceBehaviour::OutOfService(_) => {
-                (usize::MAX, 0, Duration::ZERO)
-            }
+            SourceBehaviour::OutOfService(after) => (usize::MAX, 0, 2 * after),
+            SourceBehaviour::Plain | SourceBehaviour::Fails(_) => (usize::MAX, 0, Duration::ZERO),
         };
         let stalls_at = match behaviour {
             // In half of the cases, the stall comes after the last byte.
             SourceBehaviour::Stalls { first, .. } => Some(u64::try_from(first).unwrap_or(u64::MAX).min(size)),
+            // A put reads a fast source at once. So half of these sources stall, and their puts are given up before the commit.
+            SourceBehaviour::OutOfService(_) if value.0.is_multiple_of(2) => Some(size / 2),
             _ => None,
         };
         let fails_at = match behaviour {

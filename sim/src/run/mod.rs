@@ -1,7 +1,7 @@
 //! One run in its phases. Each feature of the plan takes part in them.
 //!
 //! 1. Founding: daemons with invalid settings must refuse to run. Then the cluster is bootstrapped without faults, and so is its vault.
-//! 2. Storm: faults, and the work of all features. Safety is checked all the time.
+//! 2. Storm: faults, often with a lull between them, and the work of all features. Safety is checked all the time.
 //! 3. Calm: the faults end, the remaining machines return, and the load ends. Operators recover the victim of an attack. Some clients
 //!    send and receive invalid messages, and daemons stop if the cluster allows it.
 //! 4. Healing: the cluster must be whole within [`HEALING_LIMIT`], and later also without suspect machines.
@@ -19,6 +19,7 @@ mod byzantine;
 mod disasters;
 mod incident;
 pub mod large_node;
+mod needs;
 pub mod neighbours;
 mod options;
 mod recode;
@@ -27,6 +28,8 @@ mod salvage;
 pub mod speed;
 mod undo;
 mod vault;
+mod work;
+mod wrong_shards;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -170,6 +173,8 @@ pub fn plan_of(options: &RunOptions) -> Plan {
     }
     if let Some(recipe) = &recipe {
         recipe.adjust(&mut plan);
+    } else if !plan.focus.is_alone && !plan.has(LyingMeta) {
+        needs::provide(&mut plan);
     }
     if let Some(most) = options.operations_max {
         plan.load.operations_max = plan.load.operations_max.min(most);
@@ -212,6 +217,7 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
         proofs::during_faults(cluster),
         reports::during_faults(cluster),
         recode::during_faults(cluster),
+        wrong_shards::during_faults(cluster),
         gateway::rotation::during_faults(cluster),
         OptionFuture::from(plan.has(FaultClass::Salvage).then(|| salvage::back_up(cluster))),
     );
@@ -245,6 +251,7 @@ async fn found(
     cluster.found().await?;
     checkers::check_spread(cluster);
     recode::found(cluster).await?;
+    recode::put_stock(cluster).await?;
     if plan.has(FaultClass::Greedy) {
         greedy::found(cluster).await?;
     }
@@ -356,6 +363,7 @@ fn report(cluster: &Cluster, options: &RunOptions) -> Report {
     let others = *lock(&cluster.other_operations);
     let features = cluster.plan.faults.keys().filter(|it| it.is_feature());
     let excuses = cluster.findings.excuses();
+    let probes = probes::reached(world);
     Report {
         seed: options.seed,
         planted: options.plant.clone(),
@@ -370,7 +378,8 @@ fn report(cluster: &Cluster, options: &RunOptions) -> Report {
         crossed: cluster.faults.crossed().into_iter().map(|pair| pair.map(str::to_owned)).collect(),
         excuses: excuses.into_iter().map(|(name, uses)| (name.to_owned(), uses)).collect(),
         faults: cluster.faults.counts(),
-        probes: probes::reached(world),
+        idle: work::idle_features(cluster, &probes),
+        probes,
         polls: world.costs().polls,
         messages: world.network().messages(),
     }

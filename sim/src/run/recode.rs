@@ -1,4 +1,8 @@
-//! An operator recodes buckets or the whole profile during the storm, and sometimes turns back. Afterwards the tasks have to end.
+//! An operator recodes buckets or the whole profile during the storm, and often turns back. Afterwards the tasks have to end.
+//!
+//! A storm is short, so the operator does not leave the work to chance. The bucket of the clients has extents before the first
+//! fault, one of them long enough to be split. The first order comes at once, and names that bucket. A recoding that has swapped
+//! extents is often cancelled for the opposite one, which recodes them again.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -13,18 +17,29 @@ use simhost::{SimEnv, Stream};
 
 use super::attack::contents::rows;
 use super::options::HEALING_LIMIT;
+use super::wrong_shards;
 use crate::checkers::recoding::NAME;
 use crate::faults;
+use crate::history::Key;
+use crate::load::{self, stock};
 use crate::model::{Checked, GUESTS, message};
 use crate::world::cluster::{BUCKET, Cluster, MISBEHAVING_BUCKET, PROFILE, TENANT};
 use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle::{self, Metadata};
-use crate::world::verdict::{millis, require};
+use crate::world::verdict::require;
 
 /// The name of the second profile.
 pub(super) const OTHER: &str = "recoded";
 const PAUSE: Duration = Duration::from_secs(2);
+/// The longest pause between two looks of the operator during the faults, in milliseconds.
+const LOOK_MS_MAX: u64 = 2_000;
+/// How often the operator turns back at a look, once a task has swapped an extent, in a million.
+const TURN_PPM: u32 = 300_000;
+/// The most turns of a run. Each one costs a further pass over the data.
+const TURNS_MAX: u32 = 2;
+/// The largest object of the stock.
+const STOCK_BYTES_MAX: u64 = 1_200_000;
 /// Beyond the promises, operators give a recoding up after this time.
 const BEYOND_LIMIT: Duration = Duration::from_secs(40);
 
@@ -32,10 +47,37 @@ const BEYOND_LIMIT: Duration = Duration::from_secs(40);
 pub(super) async fn found(cluster: &Cluster) -> Result<(), client::Error> {
     if cluster.plan.has(FaultClass::Recode) {
         let first = cluster.profile();
-        let k = first.k - u32::from(first.k > 1 && first.local_groups == 0);
+        let k = other_k(&first);
         let slots_per_disk = first.slots_per_disk.min(2);
         let other = wire::CreateProfile { name: OTHER.into(), k, min_durable: 0, slots_per_disk, ..first };
         cluster.admin().await?.create_profile(other).await?;
+    }
+    Ok(())
+}
+
+fn other_k(first: &wire::CreateProfile) -> u32 {
+    first.k - u32::from(first.k > 1 && first.local_groups == 0)
+}
+
+/// Puts a replicated object, one with a short stripe, and one that has too many stripes for a single successor.
+pub(super) async fn put_stock(cluster: &Cluster) -> Checked {
+    if !cluster.plan.has(FaultClass::Recode) {
+        return Ok(());
+    }
+    let draws = cluster.world.stream(NAME).fork("stock");
+    let server = cluster.metas().pop().ok_or("there is no metadata server")?;
+    let stripes_max = cluster.meta_options(server.id, server.process.host()).recoding.stripes_max;
+    let profile = &cluster.plan.profile;
+    let stripe_bytes = u64::from(other_k(&cluster.profile()) * profile.shard_bytes);
+    let long = stripe_bytes.saturating_mul(stripes_max).saturating_add(draws.between(1, stripe_bytes));
+    let sizes = [draws.between(4_200, 8_000), draws.between(20_000, 60_000), long.min(STOCK_BYTES_MAX)];
+    let bucket = cluster.operator().await?.tenant(TENANT.parse()?).bucket(BUCKET.parse()?);
+    for (number, size) in sizes.into_iter().enumerate() {
+        let key = Key { bucket: load::BUCKET, name: format!("stock/{number}").parse()? };
+        match stock::put(cluster, &bucket, &key, size).await {
+            Err(_) if cluster.plan.room.is_some() => cluster.findings.excuse(Excuse::NoRoom),
+            put => drop(put?),
+        }
     }
     Ok(())
 }
@@ -45,69 +87,120 @@ pub(super) async fn during_faults(cluster: &Cluster) {
     if !cluster.plan.has(FaultClass::Recode) {
         return;
     }
-    let draws = cluster.world.stream(NAME);
     let Ok(bob) = "operator/bob".parse().map(|name| cluster.world.add_host("second recoder", name).boot())
     else {
         return;
     };
-    let mut profiles = [PROFILE, OTHER];
-    let mut delay = Duration::from_millis(draws.below(millis(cluster.plan.storm) / 8));
-    if cluster.plan.has(FaultClass::Salvage) && draws.chance(600_000) {
-        // The backup of the run then usually has extents with the first profile.
-        delay += cluster.plan.storm * 3 / 4;
+    let mut operator = Operator { cluster, bob, draws: cluster.world.stream(NAME), turns: 0 };
+    loop {
+        let is_last = cluster.faults.is_calm();
+        if let Err(error) = operator.look().await {
+            cluster.world.tell(None, || format!("an order to recode has failed: {error}"));
+        }
+        if is_last {
+            return;
+        }
+        cluster.world.sleep(Duration::from_millis(operator.draws.between(500, LOOK_MS_MAX))).await;
     }
-    cluster.world.sleep(delay).await;
-    let mut is_calm = false;
-    while !is_calm {
-        cluster.world.sleep(PAUSE).await;
-        is_calm = cluster.faults.is_calm();
-        let step = async {
-            let admin = cluster.admin().await?;
-            note_backups(cluster, &admin).await?;
-            let active = recodings(&oracle::metadata(cluster)?);
-            if !is_calm && !active.is_empty() && draws.chance(200_000) {
-                profiles.reverse();
-                return cancel(&admin, &active).await;
-            }
-            if let Some(task) = active.first().filter(|_| draws.chance(200_000)) {
+}
+
+struct Operator<'a> {
+    cluster: &'a Cluster,
+    /// The machine of the second operator, who approves the orders.
+    bob: SimEnv,
+    draws: Stream,
+    /// How often the operator has cancelled the tasks.
+    turns: u32,
+}
+
+impl Operator<'_> {
+    /// Looks at the tasks, and gives the next orders.
+    async fn look(&mut self) -> Checked {
+        let (cluster, draws) = (self.cluster, &self.draws);
+        let admin = cluster.admin().await?;
+        let active = recodings(&oracle::metadata(cluster)?);
+        if let Some(task) = active.first() {
+            self.make_room(&admin).await?;
+            if draws.chance(150_000) {
                 let keep = message!(KeepOld { task: task.id, keep_ms: draws.below(4_000) });
                 // This fails below level 5, and waits for ever under the two-person rule.
                 admin.request_change(Change::KeepOld(keep)).await.ok();
             }
-            if active.is_empty() || draws.chance(300_000) {
-                let request =
-                    admin.request_change(Change::Recode(draw_order(cluster, &draws, profiles)?)).await?;
-                if !request.is_done() {
-                    let second =
-                        client::Cluster::connect(bob.clone(), client::Options::new(cluster.meta_addresses()))
-                            .await?;
-                    second.admin().sign_change(request.request).await?;
+            let has_swapped = active.iter().any(|task| task.bytes_done > 0);
+            let may_turn = self.turns < TURNS_MAX && !cluster.faults.is_calm();
+            if has_swapped && may_turn && draws.chance(TURN_PPM) {
+                cancel(&admin, &active).await?;
+                self.turns += 1;
+            }
+        }
+        note_backups(cluster, &admin).await?;
+        for order in self.next_orders(&oracle::metadata(cluster)?) {
+            self.order(&admin, order).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the other files from the disks if a task says that it lacks room.
+    async fn make_room(&self, admin: &Admin<SimEnv>) -> Checked {
+        let nodes = self.cluster.nodes();
+        let mut disks =
+            Vec::from_iter(nodes.iter().flat_map(|node| node.process.host().disks().into_values()));
+        disks.retain(|disk| disk.occupied_bytes() > 0);
+        if !disks.is_empty() && admin.tasks().await?.paces.iter().any(|pace| pace.stuck.contains("no room")) {
+            disks.iter().for_each(|disk| disk.set_occupied(0));
+            self.cluster.findings.excuse(Excuse::RoomMade);
+        }
+        Ok(())
+    }
+
+    /// The orders for the data that no task covers yet. All tasks at a time need the same new profile.
+    fn next_orders(&self, latest: &Metadata) -> Vec<wire::Recode> {
+        let active = recodings(latest);
+        let running = Vec::from_iter(active.iter().filter_map(wire::Task::recode));
+        let mut buckets = buckets(latest);
+        let is_of_clients = |tenant: &str, row: &wire::BucketRow| tenant == TENANT && row.name == BUCKET;
+        let first = latest.machine.map().profile_named(PROFILE).map(|profile| profile.id().0);
+        let goes_back = match running.first() {
+            Some(order) => order.to == PROFILE,
+            None => {
+                buckets.iter().any(|(tenant, row)| is_of_clients(tenant, row) && Some(row.profile) != first)
+            }
+        };
+        let [from, to] = if goes_back { [OTHER, PROFILE] } else { [PROFILE, OTHER] };
+        let mut orders = Vec::new();
+        // The guests invent their commits, in groups of the first profile.
+        if self.cluster.plan.has(FaultClass::Guests) {
+            buckets.retain(|(tenant, _)| !GUESTS.contains(&tenant.as_str()));
+            for (tenant, row) in buckets {
+                let is_wanted = match row.name.as_str() {
+                    MISBEHAVING_BUCKET => wrong_shards::are_stored(&self.cluster.plan),
+                    _ => is_of_clients(&tenant, &row) || row.bytes > 0 && self.draws.chance(100_000),
+                };
+                if is_wanted && running.iter().all(|it| it.tenant != tenant || it.bucket != row.name) {
+                    orders.push(wire::Recode { tenant, bucket: row.name, ..self.draw_order(to) });
                 }
             }
-            Ok(())
-        };
-        if let Err(error) = step.await {
-            cluster.world.tell(None, || format!("an order to recode has failed: {error}"));
+        } else if running.is_empty() {
+            orders.push(wire::Recode { from: from.into(), ..self.draw_order(to) });
         }
+        orders
     }
-}
 
-fn draw_order(cluster: &Cluster, draws: &Stream, [from, to]: [&str; 2]) -> Checked<wire::Recode> {
-    let order = message!(Recode {
-        to,
-        keep_ms: draws.below(4_000),
-        limit_bytes_per_s: [0_u64, 0, 200_000][draws.index(3)]
-    });
-    // The guests invent their commits, in groups of the first profile.
-    if !cluster.plan.has(FaultClass::Guests) {
-        return Ok(wire::Recode { from: from.into(), ..order });
+    fn draw_order(&self, to: &str) -> wire::Recode {
+        let limit_bytes_per_s = [0_u64, 0, 200_000][self.draws.index(3)];
+        message!(Recode { to, keep_ms: self.draws.below(4_000), limit_bytes_per_s })
     }
-    let mut all = buckets(&oracle::metadata(cluster)?);
-    all.retain(|(tenant, row)| {
-        row.bytes > 0 && row.name != MISBEHAVING_BUCKET && !GUESTS.contains(&tenant.as_str())
-    });
-    let (tenant, bucket) = draws.pick(&all).map_or((TENANT, BUCKET), |(tenant, row)| (tenant, &row.name));
-    Ok(wire::Recode { tenant: tenant.into(), bucket: bucket.into(), ..order })
+
+    async fn order(&self, admin: &Admin<SimEnv>, order: wire::Recode) -> Checked {
+        let request = admin.request_change(Change::Recode(order)).await?;
+        if !request.is_done() {
+            self.cluster.hesitate(&self.draws).await;
+            let options = client::Options::new(self.cluster.meta_addresses());
+            let second = client::Cluster::connect(self.bob.clone(), options).await?;
+            second.admin().sign_change(request.request).await?;
+        }
+        Ok(())
+    }
 }
 
 /// The buckets, with the names of their tenants.

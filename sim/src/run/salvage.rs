@@ -192,6 +192,10 @@ async fn lose_again(
         persist(cluster, async || Ok(operator.admin().create_tenant(&"last".parse()?).await?)).await?;
         restores::lose_and_restore(cluster, first, file).await;
     }
+    // Slow operators begin the salvage only after the leases of the last puts have ended.
+    if draws.chance(400_000) {
+        crate::faults::leap(cluster);
+    }
     cluster.world.sleep(cluster.plan.tunables.orphan_period).await;
     Ok(())
 }

@@ -40,6 +40,8 @@ pub struct FaultState {
     pub(crate) restores: Mutex<Restores>,
     /// The machines that faults have disturbed.
     pub(crate) reach: Mutex<Reach>,
+    /// The moves that the simulator has proposed in the leader's name, by their group, their slot and their epoch.
+    pub(crate) injected_moves: Mutex<BTreeSet<(u32, u32, u64)>>,
     /// Wakes its waiters when the transfer of a snapshot breaks.
     pub(crate) snapshot_has_broken: tokio::sync::Notify,
     /// The features that have completed some work, each with whether it did so during the faults.
@@ -109,6 +111,11 @@ impl FaultState {
     /// Records that a feature has completed some work.
     pub(crate) fn note_work(&self, feature: FaultClass) {
         *lock(&self.worked).entry(feature).or_default() |= !self.is_calm();
+    }
+
+    /// Whether a feature has completed some work before the last fault has ended.
+    pub(crate) fn has_worked_during_faults(&self, feature: FaultClass) -> bool {
+        lock(&self.worked).get(&feature) == Some(&true)
     }
 
     /// The pairs of features that have worked on the same data, and of a feature and a fault that struck while it worked.

@@ -1,5 +1,6 @@
 //! Choices that a run usually draws as it goes, and that a [recipe](super::recipe) can make for it.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -12,6 +13,8 @@ pub struct Focus {
     pub(crate) first_level: Option<Level>,
     /// An attack or a vault runs alone on a small cluster, with only its own checkers.
     pub(crate) is_alone: bool,
+    /// The part of the storm in which no fault strikes, counted from its beginning.
+    pub(crate) lull: Option<Range<Duration>>,
     /// The run ends with its storm.
     pub(crate) ends_with_storm: bool,
     /// A shorter time limit for healing.

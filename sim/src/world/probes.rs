@@ -1,5 +1,6 @@
 //! Rare situations. Each occurrence is counted, and the report of a campaign lists the situations that no seed reached,
-//! because these were not tested.
+//! because these were not tested. A situation that no seed of the nightly campaigns reaches fails them, unless it is in
+//! [`ONLY_IN_TESTS`].
 
 use std::collections::BTreeMap;
 
@@ -27,6 +28,10 @@ pub const ALL: &[(&str, &str)] = &[
     ("a recoding split an extent", "it had too many stripes"),
     ("an old extent was released", "while the faults went on"),
     ("a recoded object was saved from bare disks", "with the bytes of its version"),
+    ("a shard rotted beside a wrong one", "during the faults, so a repair had to do without both"),
+    ("an extent was recoded after its wrong shard was repaired", "and its successor had the right bytes"),
+    ("a repair ran beside a task that was held", "operators had limited, paused or cancelled the task"),
+    ("operators went on from one honest server", "a liar had left the honest servers with different states"),
     ("a liar hid a release from a follower", "by showing it another log"),
     ("a liar forged a swap", "of a protected extent for one that does not exist"),
     ("a proof met a shortfall", "a shard was absent or damaged from its beginning to its end"),
@@ -253,6 +258,25 @@ pub const ALL: &[(&str, &str)] = &[
     ("a damaged file was only named", "the advised restore did not bring it back"),
     ("an honest change was undone, and named", "it was made with a key that the restore undid"),
     ("a sound file was named", "although the intruder had not damaged it"),
+    ("a recovery ended with 0", "after several disasters"),
+    ("a recovery was interrupted", "and its operator began it again"),
+    ("a recovery took puts from the disks", "they were later than the backup and the vault"),
+    ("a recovery undid an attack", "among other disasters"),
+    ("versions returned with their ids", "from the vault, in a recovery"),
+    ("versions were repaired in place", "with the bytes of the vault, in a recovery"),
+];
+
+/// The test that plays the recipe `disasters`, which no seed draws.
+const DISASTERS: &str = "sim/tests/scenarios/disasters.rs::one_command_leads_through_several_disasters";
+
+/// The situations that no seed reaches without a recipe, each with the test that does.
+pub const ONLY_IN_TESTS: &[(&str, &str)] = &[
+    ("a recovery ended with 0", DISASTERS),
+    ("a recovery was interrupted", DISASTERS),
+    ("a recovery took puts from the disks", DISASTERS),
+    ("a recovery undid an attack", DISASTERS),
+    ("versions returned with their ids", DISASTERS),
+    ("versions were repaired in place", DISASTERS),
 ];
 
 /// The rare situation that a log message indicates.
@@ -284,11 +308,31 @@ pub fn of_code(code: u32) -> Option<&'static str> {
     })
 }
 
-/// The number of occurrences of each situation, including those with none.
+/// The number of occurrences of each situation. One without any is included if seeds are expected to reach it.
 pub fn reached(world: &World) -> BTreeMap<String, u64> {
-    let counted = world.probes();
-    let known = ALL.iter().map(|(name, _)| (*name, 0));
-    let mut reached: BTreeMap<String, u64> = known.map(|(name, count)| (name.to_owned(), count)).collect();
-    reached.extend(counted.into_iter().map(|(name, count)| (name.to_owned(), count)));
+    let mut reached = BTreeMap::new();
+    for (name, _) in ALL {
+        if ONLY_IN_TESTS.iter().all(|(exempt, _)| exempt != name) {
+            reached.insert((*name).to_owned(), 0);
+        }
+    }
+    reached.extend(world.probes().into_iter().map(|(name, count)| (name.to_owned(), count)));
     reached
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each exception is a listed situation, and its test exists and asks for it.
+    #[test]
+    fn exceptions_name_their_tests() {
+        for (probe, test) in ONLY_IN_TESTS {
+            assert!(ALL.iter().any(|(name, _)| name == probe), "{probe}");
+            let (file, function) = test.split_once("::").unwrap();
+            let source = std::fs::read_to_string(format!("../{file}")).unwrap();
+            assert!(source.contains(&format!("fn {function}(")), "{test}");
+            assert!(source.contains(&format!("{probe:?}")), "{test} does not ask for {probe:?}");
+        }
+    }
 }

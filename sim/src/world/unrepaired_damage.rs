@@ -25,6 +25,7 @@ pub struct UnrepairedDamage {
 impl UnrepairedDamage {
     /// Returns true if the shard may be missing or damaged.
     pub fn excuse(&self, disk: DiskUuid, shard: ShardName) -> bool {
-        self.damaged.contains(&(disk, shard)) || self.wrong_shards.contains(&(disk, shard))
+        // A move may have copied a wrong shard to another disk.
+        self.damaged.contains(&(disk, shard)) || self.wrong_shards.iter().any(|(_, wrong)| *wrong == shard)
     }
 }

@@ -64,6 +64,8 @@ pub struct Findings(Mutex<Vec<Finding>>, Mutex<BTreeMap<&'static str, u64>>);
 pub(crate) const AVAILABILITY: &str = "availability";
 /// The name of the checker for acknowledged objects. The search for lost extents reports under it, too.
 pub(crate) const DURABILITY: &str = "durability";
+/// The name of the checker for the content of shards. The corrupting client of the storm reports under it, too.
+pub(crate) const SHARDS: &str = "shards";
 /// The name of the checker for damaged disks. The oracle and the fault budget report under it, too.
 pub(crate) const WRECKS: &str = "wrecks";
 /// The name of the checker for restores of the metadata. Faults report under it, too.

@@ -55,6 +55,7 @@ pub(in super::super) fn replace_disk(fault: &Fault<'_>) -> Outcome {
     operate(fault.cluster, async move {
         let Some(task) = begun(&cluster, &draws, begin).await else { return };
         if ended(&cluster, task).await == Some(TaskState::Done) && draws.chance(NEW_DISK_PPM) {
+            cluster.hesitate(&draws).await;
             swap(&cluster, disk);
         }
     });
@@ -71,12 +72,14 @@ fn replace_dead(fault: &Fault<'_>, disk: DiskId, node: NodeId, path: String) -> 
     operate(fault.cluster, async move {
         if new_first {
             losses::replace_disk(&cluster, node, &path);
+            cluster.hesitate(&draws).await;
         }
         order::order(&cluster, &draws, false, |command_id| {
             Call::BeginTask(wire::BeginTask { command_id, ..begin })
         })
         .await;
         if !new_first {
+            cluster.hesitate(&draws).await;
             losses::replace_disk(&cluster, node, &path);
         }
     });
@@ -175,6 +178,7 @@ pub(in super::super) fn retire_node(fault: &Fault<'_>) -> Outcome {
 async fn forget(cluster: &Arc<Cluster>, draws: &Stream, node: &NodeHost) {
     node.process.want(false);
     node.stop();
+    cluster.hesitate(draws).await;
     for _ in 0..FORGET_TRIES {
         cluster.world.sleep(FORGET_PAUSE).await;
         let make = |command_id| Call::ForgetNode(wire::ForgetNode { node: node.id.0, command_id });

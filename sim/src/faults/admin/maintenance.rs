@@ -2,26 +2,31 @@
 //!
 //! No slot may leave these nodes for a repair meanwhile, unless its group has another failure. The maintenance has to end by
 //! itself. The operator also changes the limits of the nodes.
+//!
+//! Tasks and other faults move slots at the same time. So the judge takes each move from the log, and asks for its reason.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use placement::{AdminState, ClusterMap, Health, SlotState};
-use proto::wire::NodeLimits;
+use placement::{AdminState, ClusterMap, Group, Health, Slot, SlotState};
 use proto::wire::can_stop::Daemons;
-use proto::{DiskId, GroupId, NodeId};
+use proto::wire::command::Action;
+use proto::wire::{MoveSlot, NodeLimits};
+use proto::{DiskId, Epoch, GroupId, NodeId};
 use simhost::Death;
 
 use crate::faults::fault::{Fault, Outcome};
 use crate::faults::operators::operate;
 use crate::faults::victims;
 use crate::world::cluster::Cluster;
-use crate::world::fault_class::FaultClass;
 use crate::world::oracle::{self, Metadata};
+use crate::world::process::lock;
 use crate::world::verdict::{Kind, MAINTENANCE};
 
 /// Interval between two checks.
 const LOOK: Duration = Duration::from_millis(500);
+/// A move that the leader has decided for an earlier reason is in the log within this time.
+const DECIDED_WITHIN: Duration = Duration::from_millis(1_500);
 /// The longest absence.
 const AWAY_MAX: Duration = Duration::from_secs(30);
 
@@ -33,7 +38,7 @@ pub(in super::super) fn maintain(fault: &Fault<'_>) -> Outcome {
     let daemons =
         if is_rack { Daemons::Rack(format!("r{}", chosen.rack)) } else { Daemons::Node(chosen.id.0) };
     let tunables = &fault.cluster.plan.tunables;
-    let away = (tunables.down_after + tunables.out_after + fault.lasting(1_000, 8_000)).min(AWAY_MAX);
+    let away = (tunables.down_after + tunables.out_after + fault.lasting(3_000, 8_000)).min(AWAY_MAX);
     // The work may take longer than announced.
     let announced = if fault.draws.chance(200_000) { away / 2 } else { away + fault.lasting(3_000, 10_000) };
     let [is_forced, is_ended] = [200_000, 500_000].map(|ppm| fault.draws.chance(ppm));
@@ -44,10 +49,18 @@ pub(in super::super) fn maintain(fault: &Fault<'_>) -> Outcome {
         .then(|| NodeLimits { repair_bytes_per_s: rate(), move_bytes_per_s: rate() });
     let outcome = fault.hits(None, || format!("{daemons:?} for {announced:?}, away for {away:?}"));
     let cluster = fault.cluster.clone();
+    let draws = fault.draws.fork("steps");
     operate(fault.cluster, async move {
         let Ok(admin) = cluster.admin().await else { return };
         admin.set_node_limits(limits).await.ok();
-        let started = admin.start_maintenance(daemons.clone(), announced, "a new fan", is_forced).await;
+        let start = async |is_forced| {
+            admin.start_maintenance(daemons.clone(), announced, "a new fan", is_forced).await
+        };
+        let mut started = start(is_forced).await;
+        // A cluster that has had a storm seldom allows a stop.
+        if started.is_err() && cluster.plan.focus.lull.is_some() {
+            started = start(true).await;
+        }
         cluster.world.tell(None, || format!("maintenance of {daemons:?}: {started:?}"));
         if started.is_err() || cluster.faults.is_calm() {
             return;
@@ -56,6 +69,7 @@ pub(in super::super) fn maintain(fault: &Fault<'_>) -> Outcome {
         let nodes = nodes.iter().map(|node| node.id).collect();
         watch(&cluster, &nodes, away).await;
         if is_ended {
+            cluster.hesitate(&draws).await;
             admin.end_maintenance(daemons).await.ok();
         }
         // The calm fails if this operator never finishes.
@@ -69,35 +83,78 @@ pub(in super::super) fn maintain(fault: &Fault<'_>) -> Outcome {
 
 /// Checks for a time that the slots of these nodes stay.
 async fn watch(cluster: &Cluster, nodes: &BTreeSet<NodeId>, time: Duration) {
-    // Other operators move slots without a task.
-    let is_judged = !cluster.plan.has(FaultClass::MoveSlots) && !cluster.plan.has(FaultClass::StrikeMove);
-    let began = cluster.world.now();
-    let tunables = &cluster.plan.tunables;
-    let mut before = BTreeSet::new();
-    while cluster.world.now() < began + time {
-        cluster.world.sleep(LOOK).await;
-        let is_calm = |it: &Metadata| {
-            it.machine.nodes_in_maintenance().is_superset(nodes)
-                && it.machine.task_rows().active().next().is_none()
-        };
-        let Some(latest) = oracle::latest(cluster).filter(|it| is_judged && is_calm(it)) else {
-            before.clear();
+    let world = &cluster.world;
+    let until = world.now() + time;
+    let mut before: Option<Metadata> = None;
+    // The groups that wait only for these nodes, each with the time since which it does so.
+    let mut waiting: BTreeMap<(GroupId, Epoch), Duration> = BTreeMap::new();
+    while world.now() < until {
+        world.sleep(LOOK).await;
+        let latest =
+            oracle::latest(cluster).filter(|it| it.machine.nodes_in_maintenance().is_superset(nodes));
+        let Some(latest) = latest else {
+            before = None;
+            waiting.clear();
             continue;
         };
-        let map = latest.machine.map();
-        let has_left = |(group, disk): &&(GroupId, DiskId)| {
-            is_waiting(map, nodes, *disk)
-                && map.groups().get(group).is_some_and(|it| it.slots.iter().all(|slot| slot.disk != *disk))
-        };
-        if let Some((group, disk)) = before.iter().find(has_left) {
-            let text = format!("the slot of group {group} has left disk {disk} during its maintenance");
-            return cluster.findings.report(&cluster.world, Kind::Correctness, MAINTENANCE, text);
+        if let Some(before) = &before {
+            for moved in moves_of_leader(cluster, before, &latest) {
+                let since = waiting.get(&(GroupId(moved.group), Epoch(moved.epoch)));
+                if since.is_some_and(|since| world.now() > *since + DECIDED_WITHIN)
+                    && let Some(disk) = needlessly_left(before, &latest, nodes, &moved)
+                {
+                    let text = format!("a slot has left disk {disk} during its maintenance: {moved:?}");
+                    return cluster.findings.report(world, Kind::Correctness, MAINTENANCE, text);
+                }
+            }
         }
-        before = staying(map, nodes);
-        if !before.is_empty() && cluster.world.now() > began + tunables.down_after + tunables.out_after {
-            cluster.world.probe("slots waited for a node in maintenance");
+        let map = latest.machine.map();
+        let earlier = std::mem::take(&mut waiting);
+        for group in map.groups().values().filter(|group| waits_only_for(map, nodes, group)) {
+            let key = (group.id, group.epoch);
+            waiting.insert(key, earlier.get(&key).copied().unwrap_or(world.now()));
+        }
+        if waiting.values().any(|since| world.now() > *since + cluster.plan.tunables.out_after + LOOK) {
+            world.probe("slots waited for a node in maintenance");
+        }
+        before = Some(latest);
+    }
+}
+
+/// The moves between two states that the leader has decided by itself, and not for a rebalance.
+fn moves_of_leader(cluster: &Cluster, before: &Metadata, after: &Metadata) -> Vec<MoveSlot> {
+    let Some(log) = after.rows.meta.process.host().kvs().forensic("raft") else { return Vec::new() };
+    let entries = usize::try_from(after.rows.applied.saturating_sub(before.rows.applied)).unwrap_or(0);
+    let injected = lock(&cluster.faults.injected_moves);
+    let mut moves = Vec::new();
+    for command in oracle::commands(&log, before.rows.applied + 1, entries) {
+        if let Some(Action::MoveSlot(moved)) = command.action
+            && moved.task == 0
+            && !injected.contains(&(moved.group, moved.slot, moved.epoch))
+        {
+            moves.push(moved);
         }
     }
+    moves
+}
+
+/// The disk in maintenance that a move has left, if nothing between the two states has given a reason for that.
+fn needlessly_left(
+    before: &Metadata,
+    after: &Metadata,
+    nodes: &BTreeSet<NodeId>,
+    moved: &MoveSlot,
+) -> Option<DiskId> {
+    let map = after.machine.map();
+    let group = before.machine.map().groups().get(&GroupId(moved.group))?;
+    let slot = usize::try_from(moved.slot).ok()?;
+    let disk = group.slots.get(slot)?.disk;
+    let has_left = map.groups().get(&group.id)?.slots.get(slot)?.disk != disk;
+    // A maintenance may have ended and begun again, and a drain may have begun and ended.
+    let has_new_orders = before.machine.upkeep().maintenance != after.machine.upkeep().maintenance
+        || before.machine.totals().next_task != after.machine.totals().next_task;
+    let is_needless = is_waiting(map, nodes, disk) && waits_only_for(map, nodes, group) && !has_new_orders;
+    (has_left && is_needless).then_some(disk)
 }
 
 /// Whether the disk is away with one of these nodes, and has no other trouble.
@@ -108,13 +165,13 @@ fn is_waiting(map: &ClusterMap, nodes: &BTreeSet<NodeId>, disk: DiskId) -> bool 
         && (disk.health, disk.duty) == (Health::Up, AdminState::InService)
 }
 
-/// The slots on these nodes whose groups have no other failure.
-fn staying(map: &ClusterMap, nodes: &BTreeSet<NodeId>) -> BTreeSet<(GroupId, DiskId)> {
-    let is_fine = |slot: &placement::Slot| {
-        slot.state == SlotState::Whole
-            && (map.disk_health(slot.disk) == Health::Up || is_waiting(map, nodes, slot.disk))
+/// Whether the group has a slot on these nodes, and no other failure. The move of a slot between two working disks is none.
+fn waits_only_for(map: &ClusterMap, nodes: &BTreeSet<NodeId>, group: &Group) -> bool {
+    let works = |disk| map.disk_health(disk) == Health::Up;
+    let is_fine = |slot: &Slot| match slot.state {
+        SlotState::Whole => works(slot.disk) || is_waiting(map, nodes, slot.disk),
+        SlotState::Rebuilding { source } => works(slot.disk) && source.is_some_and(works),
     };
-    let groups = map.groups().values().filter(|group| !group.below_policy && group.slots.iter().all(is_fine));
-    let slots = groups.flat_map(|group| group.slots.iter().map(|slot| (group.id, slot.disk)));
-    slots.filter(|(_, disk)| is_waiting(map, nodes, *disk)).collect()
+    let is_affected = group.slots.iter().any(|slot| is_waiting(map, nodes, slot.disk));
+    is_affected && !group.below_policy && group.slots.iter().all(is_fine)
 }

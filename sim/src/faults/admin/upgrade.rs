@@ -38,7 +38,7 @@ pub(in super::super) fn upgrade(fault: &Fault<'_>) -> Outcome {
     match fault.draws.below(5) {
         0 => finalize(fault),
         1 => use_new_commands(fault),
-        // A recoding needs the newest level, which single installations hardly ever reach during a storm.
+        // The rules of a recoding differ between levels, and single installations hardly ever reach the newest one during a storm.
         2 | 3 if fault.cluster.plan.has(FaultClass::Recode) => complete(fault),
         _ => install(fault),
     }
