@@ -5,7 +5,7 @@
 //!
 //! [`case`] contains the options for one process, [`program`] and [`process`] run it, [`simreport`] is its result, and
 //! [`pool`] runs many. Based on these, there is a file for each task of a developer: [`mod@campaign`], [`replay`],
-//! [`mod@search`], [`shrink`] (with its algorithm in [`minimize`]), [`plants`] (with [`hunt`]), and [`mod@ci`].
+//! [`mod@search`], [`shrink`] (with its algorithm in [`minimize`]), [`plants`] (with [`hunt`]), [`coverage`], and [`mod@ci`].
 
 // Part of a command-line tool: it runs processes and reads files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -14,6 +14,7 @@ mod campaign;
 pub mod case;
 mod ci;
 mod commit;
+mod coverage;
 mod failure;
 mod hunt;
 mod minimize;
@@ -68,6 +69,9 @@ pub struct Arguments {
     /// Prints the summary as one line of JSON.
     #[arg(long)]
     json: bool,
+    /// Saves the idle features and the rare situations of a campaign, for the command `coverage`.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "search", "plants"])]
+    save_coverage: Option<PathBuf>,
     #[command(flatten)]
     selection: Selection,
     #[command(flatten)]
@@ -84,6 +88,12 @@ pub struct Arguments {
 enum Command {
     /// Runs the checks for every change: determinism, the canary, the planted bugs, and 55 fixed seeds.
     Ci,
+    /// Fails if these campaigns together have never reached a rare situation, or if a feature was idle in over a tenth of its seeds.
+    Coverage {
+        /// The files of --save-coverage.
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
+    },
 }
 
 /// The selection of seeds.
@@ -245,8 +255,10 @@ fn minutes(text: &str) -> Result<Duration, String> {
 pub fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let program = arguments.driving.program()?;
     let jobs = arguments.driving.jobs();
-    if let Some(Command::Ci) = arguments.command {
-        return ci::run(&program, jobs);
+    match &arguments.command {
+        Some(Command::Ci) => return ci::run(&program, jobs),
+        Some(Command::Coverage { files }) => return coverage::run(&program, files),
+        None => {}
     }
     if arguments.plants.plants {
         return find_plants(arguments, &program, jobs);
@@ -298,7 +310,11 @@ fn campaign(arguments: &Arguments, program: &Program, jobs: usize) -> anyhow::Re
     });
     let failures_max = if arguments.keep_going { usize::MAX } else { 1 };
     let campaign = Campaign::new("seeds", cases, time, failures_max, program.stop())?;
-    campaign.run(program, jobs)?.report(program, &commit, arguments.json)
+    let outcome = campaign.run(program, jobs)?;
+    if let Some(file) = &arguments.save_coverage {
+        outcome.summary.coverage.save(file)?;
+    }
+    outcome.report(program, &commit, arguments.json)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use serde::Serialize;
 use simreport::{Kind, refused};
 use support::table;
 
+use super::coverage::Coverage;
 use super::program::Run;
 
 /// The totals of all runs.
@@ -42,6 +43,8 @@ pub(crate) struct Summary {
     pub(crate) excuses: BTreeMap<String, [u64; 2]>,
     /// For each rare situation, the number of seeds that reached it.
     pub(crate) probes: BTreeMap<String, u64>,
+    /// The idle features and the rare situations of the seeds that have kept every promise.
+    pub(crate) coverage: Coverage,
 }
 
 impl Summary {
@@ -58,6 +61,7 @@ impl Summary {
         self.acknowledged += report.acknowledged;
         self.messages += report.messages;
         self.events += report.events;
+        self.coverage.add(report);
         for (class, count) in &report.faults {
             *self.faults.entry(class.clone()).or_default() += count;
         }
@@ -138,6 +142,9 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.faults.is_empty() {
             writeln!(f, "{}", self.fault_table())?;
+        }
+        if let Some(table) = self.coverage.idle_table() {
+            writeln!(f, "{table}")?;
         }
         if !self.excuses.is_empty() {
             writeln!(f, "{}", self.excuse_table())?;

@@ -1,6 +1,6 @@
 //! The nightly jobs. Each ignored test of the workspace is one, and this module lists the others.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, ensure};
@@ -135,13 +135,24 @@ fn listed() -> anyhow::Result<Vec<Job>> {
         jobs.extend(on_machines());
     }
     let minutes = || CAMPAIGN_MINUTES.to_string();
-    for name in numbered("simulator", 60 / CAMPAIGN_MINUTES) {
-        let job = Job::new(name, move |seed| {
+    let campaigns = || numbered("simulator", 60 / CAMPAIGN_MINUTES);
+    for name in campaigns() {
+        let job = Job::new(name.clone(), move |seed| {
             let seeds = format!("{seed}..{}", u64::MAX);
-            simulator(&["--keep-going", "--minutes", &minutes(), "--seeds", &seeds])
+            let mut campaign = simulator(&["--keep-going", "--minutes", &minutes(), "--seeds", &seeds])?;
+            campaign.arg("--save-coverage").arg(coverage_file(&name)?);
+            Ok(campaign)
         });
         jobs.push(Job { seeding: Seeding::Campaign, ..job });
     }
+    // This job judges the last run of each campaign, also if that was in an earlier night.
+    jobs.push(Job::without_seed("simulator-coverage", move || {
+        let mut coverage = simulator(&["coverage"])?;
+        for name in campaigns() {
+            coverage.arg(coverage_file(&name)?);
+        }
+        Ok(coverage)
+    }));
     for name in numbered("chaos", 30 / CAMPAIGN_MINUTES) {
         jobs.push(Job::new(name, move |seed| {
             require(Prerequisite::Root, geteuid().is_root())?;
@@ -206,6 +217,11 @@ fn simulator(arguments: &[&str]) -> anyhow::Result<Command> {
     let mut command = Command::new(bin.join("../xtask/xtask"));
     command.arg("sim").args(arguments);
     Ok(command)
+}
+
+/// The file beside the records in which a campaign leaves its idle features and its rare situations.
+fn coverage_file(campaign: &str) -> anyhow::Result<PathBuf> {
+    Ok(super::records_dir()?.join(format!("{campaign}.coverage")))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ mod records;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -47,7 +47,7 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let records = Records::new(cache::dir("nightly").context("set HOME or XDG_CACHE_HOME, for the records")?);
+    let records = Records::new(records_dir()?);
     let failures =
         cache::lasting_dir("failed-seeds").context("set HOME or XDG_STATE_HOME, for failed seeds")?;
     let failures = Failures::new(failures);
@@ -98,6 +98,10 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     }
     ensure!(problems.is_empty(), "{}", problems.join("\n"));
     Ok(())
+}
+
+fn records_dir() -> anyhow::Result<PathBuf> {
+    cache::dir("nightly").context("set HOME or XDG_CACHE_HOME, for the records")
 }
 
 /// The jobs with one of these texts in their names. Without a text, all jobs.
