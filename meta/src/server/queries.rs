@@ -193,7 +193,8 @@ impl<E: DaemonEnv> ServerState<E> {
         self.raft.linearize().await?;
         let (node, term) = (NodeId(request.node), self.raft.leadership().term);
         // The cursors are taken out, so that heartbeats do not wait for the tables.
-        let mut cursors = self.leader_state(term).searches.remove(&node).unwrap_or_default();
+        let cursors = self.leader_state(term).searches.remove(&node);
+        let mut cursors = cursors.unwrap_or_else(|| assign::Cursors::new(self.options.work_search));
         let now = self.env.clock().now().since_start();
         let batching = if self.leader_state(term).batches_drops { Batching::At(now) } else { Batching::Off };
         let attendance = match self.voters_without_racks().absent() {

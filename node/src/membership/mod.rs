@@ -47,6 +47,8 @@ pub(crate) struct Membership<E: Env> {
     pub(crate) power: Lock<Option<wire::Power>>,
     /// The metadata servers of the configuration.
     configured: Vec<String>,
+    /// The most extents whose drop the servers confirm at once.
+    confirmed_extents_max: usize,
     voters: tokio::sync::Mutex<quorum::KnownVoters>,
     /// Held by the one task that waits for the servers which answer after a majority.
     late_calls: Arc<tokio::sync::Mutex<()>>,
@@ -70,6 +72,7 @@ impl<E: Env> Membership<E> {
             grant_key: Lock::default(),
             power: Lock::default(),
             configured: options.metas.clone(),
+            confirmed_extents_max: options.limits.pages.confirmed_extents,
             late_calls: Arc::default(),
             voters: tokio::sync::Mutex::default(),
             map: Lock::default(),

@@ -14,7 +14,6 @@ use env::rpc::Target;
 use env::{Batch, DaemonEnv, Expect, Kv, KvRead, Kvs, Spawn, StorageError, Table};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use proto::limits::WORK_PAGE_MAX;
 use proto::prost::Message;
 use proto::{ErrorCode, ExtentId, Failure, GroupId, Identity, Level, Request, Role, StripeIndex, wire};
 use tracing::{info, warn};
@@ -86,7 +85,7 @@ impl<E: DaemonEnv> Membership<E> {
     /// Asks which stripes of the extents are needed. All are, unless enough voters say otherwise.
     pub(crate) async fn confirm(&self, extents: Vec<(GroupId, ExtentId)>) -> Confirmed {
         let mut confirmed = Confirmed::default();
-        for page in extents.chunks(WORK_PAGE_MAX) {
+        for page in extents.chunks(self.confirmed_extents_max) {
             if !self.needs_quorum().await {
                 confirmed.0.extend(page.iter().map(|name| (*name, Needed::Final(0))));
                 continue;

@@ -46,10 +46,6 @@ use crate::scrub;
 use compare::{Answer, Duty, LAST};
 use store::{Held, Removed, StoreError};
 
-/// Shards per page. The shards of the last extent may exceed this number.
-const PAGE_SHARDS: usize = 4096;
-/// Extents per answer of the metadata service.
-const PAGE_EXTENTS: u32 = 1024;
 /// Least time between two pages of a node.
 const PAGE_PAUSE: Duration = Duration::from_millis(50);
 /// How long a page waits for the lock of its group. A repair may hold the lock for long at a low rate, so other groups
@@ -252,10 +248,11 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
         let _alone = alone.map_err(|Elapsed| {
             Failure::new(ErrorCode::Unavailable, format!("group {group} is being repaired"))
         })?;
+        let pages = &node.options.limits.pages;
         // The disk is read before the question, since a shard that is written later may be committed after the answer.
-        let (before, more) = self.store.held(group, after, LAST, PAGE_SHARDS.min(node.options.page_max))?;
+        let (before, more) = self.store.held(group, after, LAST, pages.reconciled_shards)?;
         let not_before = compare::worth_asking_at(&before, node.membership.leader.cluster_now());
-        let page = node.group_extents(group, after, PAGE_EXTENTS, not_before).await?;
+        let page = node.group_extents(group, after, pages.reconciled_extents, not_before).await?;
         let endless = || Failure::new(ErrorCode::Internal, "a page of no extents that is not the last");
         let mut answer = Answer::parse(&page)?.ok_or_else(endless)?;
         if let Some(last) = before.last().filter(|_| more) {

@@ -18,13 +18,27 @@ use crate::map::moves::to_placement_with_kept;
 use crate::map::work::batching::Batching;
 use crate::map::{MapLayer, known_node, wrong_map};
 
-/// Rows of one group that one search reads. The limit keeps a group whose work is for other nodes from delaying the other groups.
-/// The next search continues behind these rows.
-const ROWS_PER_GROUP_MAX: usize = 4096;
-const CHUNK: usize = 256;
+/// The most incomplete extents of a group that [`misses_for_good`] checks.
+const CHECKED_EXTENTS_MAX: usize = 4096;
 /// Drops of one disk that a request passes over because a voter is absent. They pile up for as long as it is, and the node asks
 /// with each heartbeat. The groups take turns, so that later requests find the other drops.
 const HELD_BACK_MAX: usize = 256;
+
+/// The bounds of the search for a node's work. They concern only the leader's answers, so servers may differ in them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SearchLimits {
+    /// Rows of one group that one search reads. The limit keeps a group whose work is for other nodes from delaying the other groups.
+    /// The next search continues behind these rows.
+    pub rows_per_group: usize,
+    /// Rows that are read from the store at once.
+    pub rows_per_scan: usize,
+}
+
+impl Default for SearchLimits {
+    fn default() -> Self {
+        Self { rows_per_group: 4096, rows_per_scan: 256 }
+    }
+}
 
 /// Whether all voters can confirm drops now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +53,7 @@ pub enum Attendance {
 /// deletions undone, or among drops that wait for a voter. It does no harm to lose them: the searches then start over.
 #[derive(Clone, Debug, Default)]
 pub struct Cursors {
+    limits: SearchLimits,
     rows: BTreeMap<Queue, Bytes>,
     /// By disk: the group with which requests begin since one has reached [`HELD_BACK_MAX`].
     groups: BTreeMap<DiskId, GroupId>,
@@ -51,6 +66,11 @@ type Waiting = BTreeSet<(DiskId, GroupId, Bytes)>;
 type Queue = (Table, DiskId, GroupId);
 
 impl Cursors {
+    /// Cursors for searches that begin with the first rows, and have these limits.
+    pub fn new(limits: SearchLimits) -> Self {
+        Self { limits, ..Self::default() }
+    }
+
     /// True when no search stopped early.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty() && self.groups.is_empty()
@@ -272,8 +292,8 @@ pub(crate) fn misses_for_good(
     }
     let Some(profile) = state.map().profiles().get(&group.profile) else { return Ok(true) };
     let readable = readable(state, group);
-    let rows = kv.scan(t::INCOMPLETE, &t::rows_of(group.id.0), Order::Ascending, ROWS_PER_GROUP_MAX)?;
-    let mut found = rows.len() == ROWS_PER_GROUP_MAX;
+    let rows = kv.scan(t::INCOMPLETE, &t::rows_of(group.id.0), Order::Ascending, CHECKED_EXTENTS_MAX)?;
+    let mut found = rows.len() == CHECKED_EXTENTS_MAX;
     for (_, value) in &rows {
         let missing = t::mask_of(value)?;
         found |= missing & slot_bit(index) != 0 && !profile.can_make(readable & !missing, index);
@@ -411,6 +431,7 @@ impl<'a> Search<'a> {
                 (behind, Some(KeyRange { end, ..all }))
             }
         };
+        let left_to_read = cursors.limits.rows_per_group;
         Self {
             kv,
             cursors,
@@ -419,7 +440,7 @@ impl<'a> Search<'a> {
             around,
             rows: Vec::new().into_iter(),
             left_to_find: count,
-            left_to_read: ROWS_PER_GROUP_MAX,
+            left_to_read,
         }
     }
 
@@ -452,7 +473,12 @@ impl<'a> Search<'a> {
 
     fn read(&mut self) -> Result<(), StorageError> {
         loop {
-            let rows = self.kv.scan(self.place.0, &self.range, Order::Ascending, CHUNK)?;
+            let rows = self.kv.scan(
+                self.place.0,
+                &self.range,
+                Order::Ascending,
+                self.cursors.limits.rows_per_scan,
+            )?;
             if let Some((last, _)) = rows.last() {
                 self.range = std::mem::take(&mut self.range).after(last);
                 self.rows = rows.into_iter();
