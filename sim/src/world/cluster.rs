@@ -498,6 +498,9 @@ impl Cluster {
     /// a timeout; the command may still be executed then.
     pub(crate) async fn propose(&self, action: Action) -> Option<Result<Outcome, Failure>> {
         let leader = self.leader()?.server()?;
+        if let Action::MoveSlot(to) = &action {
+            lock(&self.faults.injected_moves).insert((to.group, to.slot, to.epoch));
+        }
         tokio::select! {
             biased;
             proposed = leader.propose(action) => Some(proposed),

@@ -101,7 +101,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, options: RunOptions) {
     tokio::select! {
         biased;
         result = phases => if let Err(error) = result {
-            run.cluster.findings.report(&world, Kind::Liveness, NAME, error.to_string());
+            run.cluster.findings.report_error(&world, NAME, &*error);
         },
         () = run.watch_clocks() => {}
     }
