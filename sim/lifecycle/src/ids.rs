@@ -128,6 +128,12 @@ impl Set<Slot> {
     }
 }
 
+impl From<Set<Slot>> for guards::Slots {
+    fn from(slots: Set<Slot>) -> Self {
+        Self(slots.0.into())
+    }
+}
+
 impl<T: Id> FromIterator<T> for Set<T> {
     fn from_iter<I: IntoIterator<Item = T>>(ids: I) -> Self {
         let mut set = Self::EMPTY;

@@ -8,9 +8,9 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | [`rules`] | the named rules, each of which can be left out |
+//! | the crate [`guards`] | the named rules, each of which can be left out, and the conditions of the steps. The simulator holds the product to them |
 //! | [`ids`], [`metadata`], [`state`] | a state of the cluster |
-//! | [`steps`] | what can happen in a state, and which rule forbids it |
+//! | [`steps`] | what can happen in a state, and what it changes |
 //! | [`promises`], [`healing`] | what must hold in every state |
 //! | [`bounds`] | the configurations that are checked |
 //! | [`search`], [`reach`], [`story`] | the search through all states, what it has to meet, and its counterexamples in English |
@@ -21,7 +21,8 @@
 //! [`Model::next`] judges a single step, and needs no search:
 //!
 //! ```
-//! use lifecycle::{Bounds, Model, Refusal, Step, ids::Extent, rules::Rule};
+//! use guards::Rule;
+//! use lifecycle::{Bounds, Model, Refusal, Step, ids::Extent};
 //!
 //! let model = Model::new(Bounds { puts: 1, ..Bounds::EMPTY });
 //! let opened = model.next(&model.start(), Step::Open(Extent::A)).unwrap();
@@ -34,7 +35,6 @@ pub mod ids;
 pub mod metadata;
 pub mod promises;
 mod reach;
-pub mod rules;
 pub mod search;
 pub mod state;
 pub mod steps;

@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use clap::builder::PossibleValuesParser;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Parser, ValueEnum};
+use guards::Rule;
 use lifecycle::bounds::{LARGE, SMALL};
 use lifecycle::promises::Promise;
-use lifecycle::rules::Rule;
 use lifecycle::search::search;
 use lifecycle::{Model, story};
 
@@ -19,11 +19,17 @@ struct Arguments {
     #[arg(value_parser = PossibleValuesParser::new(SMALL.iter().chain(LARGE).map(|(name, _)| *name)))]
     configurations: Vec<String>,
     /// Leaves a rule out.
-    #[arg(long, value_name = "RULE")]
+    #[arg(long, value_name = "RULE", value_parser = rule_parser())]
     without: Vec<Rule>,
     /// Checks only this promise.
     #[arg(long, value_name = "PROMISE")]
     only: Option<Promise>,
+}
+
+fn rule_parser() -> impl TypedValueParser<Value = Rule> {
+    let names = Rule::all().map(|rule| PossibleValue::new(rule.name()).help(rule.statement()));
+    PossibleValuesParser::new(names)
+        .try_map(|name| Rule::all().find(|rule| rule.name() == name).ok_or("there is no such rule"))
 }
 
 fn main() -> ExitCode {

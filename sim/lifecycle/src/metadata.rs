@@ -34,6 +34,16 @@ pub(crate) enum Row {
     Garbage,
 }
 
+impl From<Row> for guards::Row {
+    fn from(row: Row) -> Self {
+        match row {
+            Row::Absent => Self::Absent,
+            Row::Stored { .. } => Self::Stored,
+            Row::Garbage => Self::Garbage,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Version {
     Absent,
@@ -105,7 +115,7 @@ impl Metadata {
     }
 }
 
-/// An answer of a voter that may lead to the drop of an extent.
+/// A [`guards::Answer`] in a form that fits into a [`Set`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Answer {
     /// No version needs the extent. A majority has to say so.
@@ -120,6 +130,28 @@ pub enum Answer {
 
 impl Answer {
     pub(crate) const ALL: [Self; 4] = [Self::Unneeded, Self::NoSwap, Self::ReleasedForX, Self::ReleasedForY];
+}
+
+impl From<guards::Answer<Extent>> for Answer {
+    fn from(answer: guards::Answer<Extent>) -> Self {
+        match answer {
+            guards::Answer::Unneeded => Self::Unneeded,
+            guards::Answer::NoSwap => Self::NoSwap,
+            guards::Answer::Released(Extent::X) => Self::ReleasedForX,
+            guards::Answer::Released(_) => Self::ReleasedForY,
+        }
+    }
+}
+
+impl From<Answer> for guards::Answer<Extent> {
+    fn from(answer: Answer) -> Self {
+        match answer {
+            Answer::Unneeded => Self::Unneeded,
+            Answer::NoSwap => Self::NoSwap,
+            Answer::ReleasedForX => Self::Released(Extent::X),
+            Answer::ReleasedForY => Self::Released(Extent::Y),
+        }
+    }
 }
 
 impl Id for Answer {

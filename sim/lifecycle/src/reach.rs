@@ -2,6 +2,8 @@
 
 use std::mem::{Discriminant, discriminant};
 
+use guards::Rule;
+
 use crate::bounds::Bounds;
 use crate::ids::{Extent, Group};
 use crate::metadata::Version;

@@ -3,9 +3,9 @@
 use std::fs;
 
 use clap::ValueEnum;
+use guards::Rule;
 use lifecycle::bounds::{LARGE, SMALL, named};
 use lifecycle::promises::Promise;
-use lifecycle::rules::Rule;
 use lifecycle::search::search;
 use lifecycle::story::tell;
 use lifecycle::{Bounds, Model};

@@ -1,9 +1,10 @@
 //! The commands that the leader proposes, honestly or not. Each follower judges a command by its own state.
 
+use guards::{Move, Release, Rule, Swap};
+
 use super::{Model, Refusal, Taken, possible};
 use crate::ids::{Disk, Extent, Group, Set, Slot};
 use crate::metadata::{Forwarding, Metadata, Row, Version};
-use crate::rules::Rule;
 use crate::state::{Leader, Recovery, State, Writer};
 
 /// An entry of the log.
@@ -114,7 +115,10 @@ impl Model {
                 metadata.rows[extent] = Row::Absent;
             }
             Command::Move(group, slot, disk) => {
-                possible(!state.lost_disks.contains(disk) && self.slot_on(metadata, group, disk).is_none())?;
+                self.rules.move_slot(Move {
+                    is_target_lost: state.lost_disks.contains(disk),
+                    is_target_in_group: self.slot_on(metadata, group, disk).is_some(),
+                })?;
                 let group = &mut metadata.groups[group];
                 group.epoch += 1;
                 group.disks[slot] = disk;
@@ -130,14 +134,14 @@ impl Model {
 
     fn swap(&self, state: &State, metadata: &mut Metadata, successor: Extent) -> Taken {
         let Writer::Signed { epochs } = state.writers[successor] else { return Err(Refusal::Impossible) };
-        possible(metadata.rows[successor] == Row::Absent)?;
-        self.require(
-            Rule::SwapNeedsOldExtent,
-            metadata.is_stored(Extent::A) && metadata.forwarding.is_none(),
-        )?;
-        self.require(Rule::SwapNeedsLease, !metadata.expired.contains(successor))?;
-        self.require(Rule::SwapChecksOldEpoch, epochs[Group::Old] == metadata.groups[Group::Old].epoch)?;
-        self.require(Rule::SwapChecksNewEpoch, epochs[Group::New] == metadata.groups[Group::New].epoch)?;
+        self.rules.swap(Swap {
+            old_row: metadata.rows[Extent::A].into(),
+            is_old_forwarded: metadata.forwarding.is_some(),
+            has_old_group_moved: epochs[Group::Old] != metadata.groups[Group::Old].epoch,
+            new_row: metadata.rows[successor].into(),
+            has_new_group_moved: epochs[Group::New] != metadata.groups[Group::New].epoch,
+            is_lease_over: metadata.expired.contains(successor),
+        })?;
         forward(metadata, successor);
         Ok(())
     }
@@ -146,11 +150,12 @@ impl Model {
         let Some(Forwarding { successor, is_released: false }) = metadata.forwarding else {
             return Err(Refusal::Impossible);
         };
-        if let Recovery::Kept(backup) = &state.recovery {
-            self.require(Rule::ReleaseWaitsForBackup, backup.forwarding.is_some())?;
-        }
-        let is_up = self.slots().all(|slot| !self.is_lost(state, Group::New, slot));
-        self.require(Rule::ReleaseWaitsForRepair, is_up && metadata.incomplete(successor).is_empty())?;
+        let lost: Set<Slot> = self.slots().filter(|slot| self.is_lost(state, Group::New, *slot)).collect();
+        self.rules.release(Release {
+            is_needed_by_backup: matches!(&state.recovery, Recovery::Kept(backup) if backup.forwarding.is_none()),
+            incomplete: metadata.incomplete(successor).into(),
+            unavailable: lost.into(),
+        })?;
         metadata.forwarding = Some(Forwarding { successor, is_released: true });
         metadata.retire(Extent::A);
         Ok(())

@@ -1,9 +1,10 @@
 //! Faults of disks, a compromised leader, and the restore of a backup.
 
+use guards::Rule;
+
 use super::{Audience, Model, Refusal, Taken, possible};
 use crate::ids::{DISKS_MAX, Disk, Extent, Group, SLOTS_MAX, Set, Slot};
 use crate::metadata::{Metadata, Version, Voter};
-use crate::rules::Rule;
 use crate::state::{Job, Leader, Recovery, State};
 
 /// The epoch after a restore. No configuration has enough moves to reach it.

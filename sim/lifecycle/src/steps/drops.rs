@@ -1,32 +1,26 @@
 //! The two ways in which a node drops shards: a whole extent on the word of the voters, and a slot that has moved away.
 
+use guards::{ExtentView, LeftShard, Votes};
+
 use super::{Model, Refusal, Taken, possible};
 use crate::ids::{Disk, Extent, Group, Set, Slot};
-use crate::metadata::{Answer, Forwarding, Metadata, Row, Voter};
-use crate::rules::Rule;
+use crate::metadata::{Answer, Forwarding, Metadata, Voter};
 use crate::state::{Job, Leader, State, Writer};
 
 impl Model {
     /// The answer of an honest voter in this state. `None` means that the shards have to stay.
     pub(crate) fn answer(&self, metadata: &Metadata, extent: Extent) -> Option<Answer> {
-        let is_lease_over = metadata.expired.contains(extent) && !metadata.spared.contains(extent);
-        let is_successor = extent.group() == Group::New;
-        if is_successor && !is_lease_over && self.has(Rule::SuccessorStaysInLease) {
-            return None;
-        }
-        if let Some(Forwarding { successor, is_released: true }) = metadata.forwarding
-            && extent == Extent::A
-        {
-            let answer = if successor == Extent::X { Answer::ReleasedForX } else { Answer::ReleasedForY };
-            return Some(if self.has(Rule::ReleasedNeedsAllVoters) { answer } else { Answer::Unneeded });
-        }
-        let all_voters_by = match metadata.rows[extent] {
-            Row::Stored { .. } => return None,
-            Row::Absent if !is_lease_over && self.has(Rule::OrphanWaitsForLease) => return None,
-            Row::Absent => Rule::OrphanedSuccessorNeedsAllVoters,
-            Row::Garbage => Rule::GarbageSuccessorNeedsAllVoters,
+        let released_for = match metadata.forwarding {
+            Some(Forwarding { successor, is_released: true }) if extent == Extent::A => Some(successor),
+            _ => None,
         };
-        Some(if is_successor && self.has(all_voters_by) { Answer::NoSwap } else { Answer::Unneeded })
+        let answer = self.rules.answer(ExtentView {
+            row: metadata.rows[extent].into(),
+            is_successor: extent.group() == Group::New,
+            is_lease_over: metadata.expired.contains(extent) && !metadata.spared.contains(extent),
+            released_for,
+        });
+        answer.ok().map(Answer::from)
     }
 
     /// Adds the answers of the followers' present states to those of their past.
@@ -54,14 +48,9 @@ impl Model {
     pub(crate) fn check_votes(&self, state: &State, extent: Extent, answer: Answer) -> Taken {
         let [first, second] = state.followers().map(|voter| voter.answers[extent].contains(answer));
         let leader = first || state.leader == Leader::Lying;
-        let votes = u8::from(leader) + u8::from(first) + u8::from(second);
-        possible(votes > 0)?;
-        match answer {
-            Answer::Unneeded => self.require(Rule::DropNeedsMajority, votes >= 2),
-            _ if votes == 3 => Ok(()),
-            Answer::NoSwap => Err(Refusal::Rule(Rule::OrphanedSuccessorNeedsAllVoters)),
-            Answer::ReleasedForX | Answer::ReleasedForY => Err(Refusal::Rule(Rule::ReleasedNeedsAllVoters)),
-        }
+        let given = usize::from(leader) + usize::from(first) + usize::from(second);
+        possible(given > 0)?;
+        Ok(self.rules.confirm::<Extent>(&answer.into(), Votes { given, voters: 3 })?)
     }
 
     pub(super) fn confirm(&self, state: &mut State, disk: Disk, extent: Extent, answer: Answer) -> Taken {
@@ -97,11 +86,14 @@ impl Model {
             return Err(Refusal::Impossible);
         };
         possible(state.metadata().groups[group].disks[slot] == other || self.lies_about_places(state))?;
-        self.require(Rule::VacatingListsNothing, state.vacating(other, group).is_none())?;
+        self.rules.list(state.vacating(other, group).is_some())?;
         let mut staying = Set::EMPTY;
         for extent in held(state, disk, group, slot) {
-            let is_unneeded = Answer::ALL.iter().any(|it| self.check_votes(state, extent, *it).is_ok());
-            if !state.has(other, extent, slot) && !is_unneeded && self.has(Rule::VacateNeedsListing) {
+            let shard = LeftShard {
+                is_listed: state.has(other, extent, slot),
+                is_confirmed: Answer::ALL.iter().any(|it| self.check_votes(state, extent, *it).is_ok()),
+            };
+            if self.rules.vacate(shard).is_err() {
                 staying.insert(extent);
             }
         }

@@ -1,4 +1,4 @@
-//! The steps of the cluster, and the rules that forbid them.
+//! The steps of the cluster. The conditions of those that honest daemons take are in [`guards`].
 //!
 //! A step is atomic. So each act that rests on an answer takes two steps, between which anything else can happen: a write and its
 //! commit, a repair and its report, a confirmation and its drop.
@@ -12,11 +12,12 @@ mod writes;
 
 pub use commands::{Audience, Command, Forgery};
 
+use guards::{Rule, Rules};
+
 use crate::bounds::Bounds;
 use crate::ids::{DISKS_MAX, Disk, EXTENTS, Extent, Group, K, Set, Slot};
 use crate::metadata::{Metadata, Row, Version, Voter};
 use crate::promises::Ledger;
-use crate::rules::Rule;
 use crate::state::{Get, Job, Leader, Recovery, State, Writer};
 
 /// One thing that happens. A step that begins with a disk is taken by the node of that disk.
@@ -97,6 +98,15 @@ pub enum Refusal {
     Rule(Rule),
 }
 
+impl From<guards::Refusal> for Refusal {
+    fn from(refusal: guards::Refusal) -> Self {
+        match refusal {
+            guards::Refusal::Rule(rule) => Self::Rule(rule),
+            guards::Refusal::Premise(_) => Self::Impossible,
+        }
+    }
+}
+
 type Taken = Result<(), Refusal>;
 
 fn possible(condition: bool) -> Taken {
@@ -107,20 +117,19 @@ fn possible(condition: bool) -> Taken {
 #[derive(Clone, Copy, Debug)]
 pub struct Model {
     pub(crate) bounds: Bounds,
-    /// One bit for each rule.
-    rules: u64,
+    rules: Rules,
 }
 
 impl Model {
     /// A cluster with all rules of the product, and all assumptions.
     pub fn new(bounds: Bounds) -> Self {
-        Self { bounds, rules: Rule::all().fold(0, |bits, rule| bits | 1 << rule as u8) }
+        Self { bounds, rules: Rules::of_product() }
     }
 
     /// The same cluster without one rule.
     #[must_use]
     pub fn without(self, rule: Rule) -> Self {
-        Self { rules: self.rules & !(1 << rule as u8), ..self }
+        Self { rules: self.rules.without(rule), ..self }
     }
 
     /// The first state.
@@ -202,12 +211,12 @@ impl Model {
     }
 
     pub(crate) fn has(&self, rule: Rule) -> bool {
-        self.rules & (1 << rule as u8) != 0
+        self.rules.has(rule)
     }
 
     /// Refuses a step that breaks a rule, unless the rule is left out.
     fn require(&self, rule: Rule, is_kept: bool) -> Taken {
-        if is_kept || !self.has(rule) { Ok(()) } else { Err(Refusal::Rule(rule)) }
+        Ok(self.rules.require(rule, is_kept)?)
     }
 
     pub(crate) fn disks(&self) -> impl Iterator<Item = Disk> + use<> {

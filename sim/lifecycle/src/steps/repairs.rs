@@ -1,8 +1,9 @@
 //! Scrubs, the repair of missing shards, and the rebuild of slots that have moved.
 
+use guards::{Report, Rule};
+
 use super::{Model, Refusal, Taken, possible};
 use crate::ids::{Disk, Extent, Group, Set, Slot};
-use crate::rules::Rule;
 use crate::state::{Job, Leader, Repair, State};
 
 impl Model {
@@ -66,10 +67,14 @@ impl Model {
         let Job::Repair(Repair { group, slot, epoch, fills, left }) = state.jobs[disk] else {
             return Err(Refusal::Impossible);
         };
-        possible(left.is_empty())?;
+        self.rules.finish_repair(!left.is_empty())?;
         let placement = state.metadata().groups[group];
-        let is_unmoved = (placement.since[slot]..=placement.epoch).contains(&epoch);
-        self.require(Rule::ReportChecksEpoch, placement.disks[slot] == disk && is_unmoved)?;
+        self.rules.report(Report {
+            is_on_disk: placement.disks[slot] == disk,
+            epoch: epoch.into(),
+            since_epoch: placement.since[slot].into(),
+            group_epoch: placement.epoch.into(),
+        })?;
         match fills {
             Some(extent) => state.voter.metadata.change_mask(extent, |missing| missing.remove(slot)),
             None => state.voter.metadata.groups[group].rebuilding.remove(slot),

@@ -1,9 +1,10 @@
 //! Puts, the writes of recodings, and gets.
 
+use guards::{Commit, Rule};
+
 use super::{Model, Refusal, Taken, possible};
-use crate::ids::{Extent, Group, Set, Slot};
+use crate::ids::{Extent, Group, K, Set, Slot};
 use crate::metadata::{Row, Version};
-use crate::rules::Rule;
 use crate::state::{Get, Leader, State, Writer, Writes};
 
 impl Model {
@@ -31,7 +32,7 @@ impl Model {
         };
         let disk = writes.disks[slot];
         possible(!writes.written.contains(slot) && !state.lost_disks.contains(disk))?;
-        self.require(Rule::VacatingRefusesWrites, state.vacating(disk, extent.group()) != Some(slot))?;
+        self.rules.write(state.vacating(disk, extent.group()) == Some(slot))?;
         state.shards[disk][extent].insert(slot);
         writes.written.insert(slot);
         if let Writer::Writing(_) = state.writers[extent] {
@@ -65,14 +66,18 @@ impl Model {
         let Writer::Writing(writes) = state.writers[extent] else { return Err(Refusal::Impossible) };
         // A lying leader can acknowledge a put that it never stores, so nothing is promised for such puts.
         possible(extent.group() == Group::Old && state.leader != Leader::Lying)?;
-        possible(writes.epoch <= state.metadata().groups[Group::Old].epoch)?;
-        self.require(Rule::CommitNeedsLease, !state.metadata().expired.contains(extent))?;
-        self.require(Rule::CommitNeedsMinDurable, writes.written.is_readable())?;
-        let unmoved = writes.written - self.moved_since(state, writes.epoch);
-        self.require(Rule::CommitChecksEpoch, unmoved == writes.written)?;
-
         let missing =
             if self.has(Rule::CommitNamesMissing) { self.all_slots() - writes.written } else { Set::EMPTY };
+        self.rules.commit(Commit {
+            is_lease_over: state.metadata().expired.contains(extent),
+            epoch: writes.epoch.into(),
+            group_epoch: state.metadata().groups[Group::Old].epoch.into(),
+            moved: self.moved_since(state, writes.epoch).into(),
+            written: writes.written.into(),
+            claimed: (self.all_slots() - missing).into(),
+            min_durable: K.into(),
+        })?;
+
         state.voter.metadata.rows[extent] = Row::Stored { missing };
         state.voter.metadata.versions[extent] = Version::Live;
         state.writers[extent] = self.after_commit(writes);
@@ -83,7 +88,9 @@ impl Model {
     pub(super) fn sign(&self, state: &mut State, extent: Extent) -> Taken {
         let Writer::Writing(writes) = state.writers[extent] else { return Err(Refusal::Impossible) };
         possible(extent.group() == Group::New)?;
-        possible(self.slots().all(|slot| state.has(writes.disks[slot], extent, slot)))?;
+        let written: Set<Slot> =
+            self.slots().filter(|slot| state.has(writes.disks[*slot], extent, *slot)).collect();
+        self.rules.sign(self.all_slots().into(), written.into())?;
         possible(self.in_reach(state, Extent::A).is_readable())?;
         let epochs = [state.metadata().groups[Group::Old].epoch, writes.epoch];
         state.writers[extent] = Writer::Signed { epochs };
@@ -92,7 +99,7 @@ impl Model {
 
     pub(super) fn sign_alone(&self, state: &mut State, extent: Extent) -> Taken {
         possible(extent.group() == Group::New && state.writers[extent] == Writer::NotBegun)?;
-        self.require(Rule::SwapNeedsTwoNodes, false)?;
+        self.rules.count_signers(1)?;
         state.writers[extent] = Writer::Signed { epochs: state.metadata().groups.map(|group| group.epoch) };
         Ok(())
     }
