@@ -17,6 +17,7 @@ mod durable_replies;
 mod epochs;
 mod fairness;
 mod levels;
+mod lifecycle;
 mod lifetime;
 mod linearizability;
 mod log_alone;
@@ -255,6 +256,12 @@ pub const TABLE: &[Checker] = &[
         "a recoding ends with no extent of the old code left, keeps old extents for the kept backups, and bare disks return its objects at each step",
         "a recoding destroys shards of locked data",
         "checkers/recoding.rs, run/recode.rs",
+    ),
+    checker(
+        lifecycle::NAME,
+        "each grant, commit, move, report, swap, release, vote and drop is a step that the model of a shard's life allows",
+        "a missing guard loses data only together with a rare second fault",
+        "checkers/lifecycle/",
     ),
     checker(
         proofs::NAME,
@@ -532,8 +539,9 @@ impl Sampling {
     }
 }
 
-/// Starts to check the cluster periodically.
+/// Starts to check the cluster periodically, and to judge each step in the life of its shards.
 pub fn watch(cluster: &Arc<Cluster>) -> Sampling {
+    lifecycle::start(cluster);
     let ended = Arc::new(AtomicBool::new(false));
     let (cluster, flag) = (cluster.clone(), ended.clone());
     cluster.world.clone().spawn("watch", async move {

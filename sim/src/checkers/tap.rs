@@ -21,7 +21,7 @@ use crate::world::cluster::Cluster;
 use crate::world::process::lock;
 use crate::world::traffic::old_work::SlotOnDisk;
 use crate::world::traffic::rules::{self, Violation};
-use crate::world::traffic::{PendingRequest, Traffic, parse};
+use crate::world::traffic::{Origin, PendingRequest, Traffic, parse};
 use crate::world::verdict::Kind;
 use crate::world::{oracle, probes};
 
@@ -92,6 +92,14 @@ impl CheckingTap {
             format!("-> {}: {}", cluster.world.host_name(Some(sent.to)), story_of(&call))
         });
         self.replies.request(cluster, sent.from, &call);
+        if let Some(listener) = self.traffic.listener() {
+            listener.request(
+                cluster,
+                sent,
+                &call,
+                if is_late { Origin::Misbehaving } else { Origin::Honest },
+            );
+        }
         if !changed {
             return Verdict::Pass;
         }
@@ -135,6 +143,10 @@ impl CheckingTap {
             ))
         });
         self.replies.reply(cluster, sent.from, &asked.call, &result);
+        if let Some(listener) = self.traffic.listener() {
+            let origin = if is_old { Origin::Misbehaving } else { Origin::Honest };
+            listener.reply(cluster, sent, &asked.call, &result, origin);
+        }
         // Replies to operators are not changed, since operators act on them.
         let is_for_operators =
             matches!(calls::rule(&asked.call).roles, [Access::Operator] | [Access::Viewer, Access::Operator]);
@@ -249,7 +261,7 @@ impl Tap for CheckingTap {
         let Some(cluster) = self.cluster.upgrade() else { return Verdict::Pass };
         // The rules of the tap hold for one cluster whose metadata never goes back.
         let server = if sent.opener { sent.to } else { sent.from };
-        if cluster.plan.focus.is_alone || lock(&self.traffic.state).unchecked.contains(&server) {
+        if cluster.plan.focus.is_alone || !self.traffic.is_checked(server) {
             return self.mutate(sent).map_or(Verdict::Pass, Verdict::Replace);
         }
         let garbled = |host, bytes, is_request: bool| {

@@ -329,8 +329,15 @@ fn watch_node(cluster: &Arc<Cluster>, host: &Host) {
     let weak = Arc::downgrade(cluster);
     let id = host.id();
     host.kvs().set_witness(Arc::new(move |store: &str, act: KvAct<'_>| {
-        if matches!(act, KvAct::Written(_)) {
-            with_host(&weak, id, &|host| nodes::not_ahead(host, store));
+        let KvAct::Written(changes) = act else { return };
+        with_host(&weak, id, &|host| nodes::not_ahead(host, store));
+        // A device has one witness, which the tap's listener shares.
+        if let Some(cluster) = weak.upgrade()
+            && let Some(traffic) = cluster.traffic().filter(|traffic| traffic.is_checked(id))
+            && let Some(listener) = traffic.listener()
+            && let Some(node) = cluster.nodes().iter().find(|node| node.process.host().id() == id)
+        {
+            listener.node_wrote(&cluster, node.process.host(), store, changes);
         }
     }));
     for (path, disk) in host.disks() {

@@ -4,6 +4,7 @@
 //! records the reported places of slots, and [`recorder`] records requests to repeat them later.
 
 mod garble;
+mod listener;
 mod odd_answers;
 pub(crate) mod old_work;
 pub(crate) mod places;
@@ -12,7 +13,7 @@ mod room;
 pub(crate) mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,6 +27,7 @@ use simhost::{HostId, Stream};
 use crate::world::process::{SECOND_PORT, lock};
 use garble::Garbled;
 pub(crate) use garble::changed;
+pub(crate) use listener::{Listener, Origin};
 use odd_answers::OddAnswers;
 use old_work::{OldWork, SlotOnDisk};
 use places::Places;
@@ -50,6 +52,7 @@ pub(crate) trait Mutation: Send {
 #[derive(Default)]
 pub struct Traffic {
     pub(crate) state: Mutex<State>,
+    listener: OnceLock<Arc<dyn Listener>>,
 }
 
 /// The records of the tap, and the changes that it makes at present.
@@ -114,6 +117,20 @@ struct Knowledge {
 }
 
 impl Traffic {
+    /// From now on, this listener hears all checked messages. A run has one listener, and a second one is ignored.
+    pub(crate) fn listen(&self, listener: Arc<dyn Listener>) {
+        self.listener.get_or_init(|| listener);
+    }
+
+    pub(crate) fn listener(&self) -> Option<&dyn Listener> {
+        self.listener.get().map(Arc::as_ref)
+    }
+
+    /// Whether this server belongs to the cluster, and its metadata has never gone back.
+    pub(crate) fn is_checked(&self, server: HostId) -> bool {
+        !lock(&self.state).unchecked.contains(&server)
+    }
+
     /// From now on, the tap changes messages in this way.
     pub(crate) fn mutate(&self, mutation: Box<dyn Mutation>) {
         lock(&self.state).mutation = Some(mutation);
