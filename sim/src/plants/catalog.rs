@@ -1,6 +1,8 @@
 //! The planted bugs, each with its recipe. Bugs with the same recipe share their control, the run without a bug.
 
-use super::{DisabledGuard, Mechanism, Plant, attack, hardware, log, recode, tasks, tenants, vault, wire};
+use super::{
+    DisabledGuard, Mechanism, Plant, attack, hardware, lifecycle, log, recode, tasks, tenants, vault, wire,
+};
 
 /// Clients work without any fault.
 const PLAIN: &str = "small,storm-only";
@@ -571,6 +573,24 @@ pub const ALL: &[Plant] = &[
         "a recoding goes on although the disks are more than 75 % full",
         Mechanism::Request(recode::recoding_ignores_room),
         "small,storm-only,metas=1,recode,keys=1000,size-kb=1000,storm-s=45",
+    ),
+    plant(
+        "voters-asked-amiss",
+        "a node asks the voters about another extent than the one that it drops",
+        Mechanism::Request(lifecycle::voters_asked_amiss),
+        CHURN,
+    ),
+    plant(
+        "vacate-unlisted",
+        "a node drops a slot that has moved, without having seen its shards on the new disk",
+        Mechanism::Both(lifecycle::voters_asked_amiss, lifecycle::nothing_listed),
+        "small,storm-only,move-slots=1000,keys=30,grace-s=604800",
+    ),
+    plant(
+        "released-like-garbage",
+        "a voter frees a released extent like garbage, for which a majority is enough",
+        Mechanism::Reply(lifecycle::released_like_garbage),
+        RECODING,
     ),
     plant(
         "reads-share-a-queue",

@@ -7,6 +7,7 @@
 mod attack;
 mod catalog;
 mod hardware;
+mod lifecycle;
 mod log;
 mod recode;
 mod tasks;
