@@ -2,7 +2,6 @@
 
 use std::mem::{Discriminant, discriminant};
 
-use guards::Rule;
 
 use crate::bounds::Bounds;
 use crate::ids::{Extent, Group};

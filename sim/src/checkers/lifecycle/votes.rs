@@ -57,6 +57,8 @@ impl Judge {
         for ((place, name), needed) in (0..).zip(&question.extents).zip(&reply.stripes_needed) {
             let key = ExtentKey::of_wire(name.group, &name.extent)?;
             let (answer, first_stripe) = match reply.successors.get(&place) {
+                // A node tells the new extent of a recoding by its id, and waits for all voters whatever their reply.
+                _ if *needed < u32::MAX && key.id.is_of_recoding() => (Answer::NoSwap, *needed),
                 _ if *needed < u32::MAX => (Answer::Unneeded, *needed),
                 Some(row) if row.is_empty() => (Answer::NoSwap, 0),
                 Some(row) => (Answer::Released(row.clone()), 0),
