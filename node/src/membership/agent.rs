@@ -276,7 +276,7 @@ async fn beat_once<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
         power: *node.membership.power.lock(),
     };
     let reply = node.membership.ask(heartbeat).await?;
-    node.membership.local.require(Level::from_wire(reply.level));
+    node.membership.set_level(Level::from_wire(reply.level));
     node.membership.set_grant_rules(reply.grants.clone());
     node.membership.heard.notify_one();
     node.repair.repair_pace.set(reply.repair_bytes_per_s);

@@ -14,7 +14,7 @@ use std::time::Duration;
 use env::rpc::{Caller, Leader, Local};
 use env::{Clock, Env, Lock, Monotonic};
 use proto::grant::GrantKey;
-use proto::{ClusterId, Failure, GroupId, Incarnation, NodeId, Request, wire};
+use proto::{ClusterId, Failure, GroupId, Incarnation, Level, NodeId, Request, wire};
 use tokio::sync::{Notify, SetOnce};
 
 use crate::coalesce::Coalesced;
@@ -37,6 +37,8 @@ pub(crate) struct Membership<E: Env> {
     pub(crate) leader: Leader<E>,
     /// Set once the node has learned its cluster.
     pub(crate) cluster: SetOnce<ClusterId>,
+    /// Set once a heartbeat has told this process the level of the cluster.
+    knows_level: SetOnce<()>,
     /// Notified when a heartbeat was answered.
     pub(crate) heard: Notify,
     /// Notified when the metadata service has a newer map.
@@ -67,6 +69,7 @@ impl<E: Env> Membership<E> {
             leader: Leader::new(Caller::new(env.clone(), local.clone()), options.metas.clone()),
             node: options.id,
             cluster: SetOnce::new(),
+            knows_level: SetOnce::new(),
             heard: Notify::new(),
             outdated: Notify::new(),
             grant_key: Lock::default(),
@@ -85,6 +88,13 @@ impl<E: Env> Membership<E> {
             advertised,
             local,
         }
+    }
+
+    /// Takes over the level of the cluster.
+    pub(crate) fn set_level(&self, level: Level) {
+        self.local.require(level);
+        // Only the first heartbeat finds the cell empty.
+        let _ = self.knows_level.set(());
     }
 
     /// Takes over whether grants are required.
@@ -193,5 +203,26 @@ mod tests {
         assert_eq!([pass(), pass()], [1000, 3000]);
         membership.set_registered();
         assert_eq!(pass(), 3000);
+    }
+
+    /// A process that has stored no voters decides on no drop before it knows the level of the cluster.
+    #[test]
+    fn drops_wait_for_the_level() {
+        for (level, needs_quorum) in [(Level::FIRST, false), (Level::PROTECTION, true)] {
+            let world = World::new(WorldOptions::new(1));
+            let env = world.add_host("node", "node/1".parse().unwrap()).boot();
+            let label = || "a".parse().unwrap();
+            let options = Options::new(NodeId(1), label(), label(), "a:1", vec!["b:1".into()], Vec::new());
+            let membership = Membership::new(env, &options, "a:1".into());
+            let heartbeat = async {
+                world.sleep(Duration::from_secs(1)).await;
+                membership.set_level(level);
+            };
+            let story = async {
+                let (answer, ()) = futures_util::future::join(membership.needs_quorum(), heartbeat).await;
+                assert_eq!(answer, needs_quorum, "level {level}");
+            };
+            assert!(world.run(Duration::from_secs(10), story).is_ok());
+        }
     }
 }

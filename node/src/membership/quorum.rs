@@ -78,8 +78,14 @@ pub(super) struct KnownVoters {
 
 impl<E: DaemonEnv> Membership<E> {
     /// Whether drops need more than the leader's word. Servers of the first level cannot confirm anything.
+    ///
+    /// A new process takes work before its first heartbeat is answered. Unless it has stored voters, this call waits for that answer.
     pub(crate) async fn needs_quorum(&self) -> bool {
-        self.local.required() >= Level::PROTECTION || !self.voters(None).await.is_empty()
+        if self.local.required() < Level::PROTECTION && self.voters(None).await.is_empty() {
+            self.knows_level.wait().await;
+            return self.local.required() >= Level::PROTECTION;
+        }
+        true
     }
 
     /// Asks which stripes of the extents are needed. All are, unless enough voters say otherwise.
