@@ -2,7 +2,6 @@
 
 use std::mem::{Discriminant, discriminant};
 
-
 use crate::bounds::Bounds;
 use crate::ids::{Extent, Group};
 use crate::metadata::Version;
