@@ -57,7 +57,7 @@ pub struct RepairLimits {
     pub failed_stripes: usize,
     /// Failed extents after which an attempt ends. The next attempt begins with the last of them, so it takes two to get past one.
     pub failed_extents: usize,
-    /// Failed extents that are remembered for a later attempt. With more, the attempt breaks off.
+    /// Failed extents that are remembered for a later attempt. Further ones are reported as missing.
     pub remembered_extents: usize,
 }
 

@@ -59,8 +59,13 @@ impl<E: DaemonEnv> Search<'_, E> {
     ///
     /// A copy from a slow disk is the last resort. So is a copy with a valid checksum that does not match the digests of the stripe's
     /// writer, since the digests themselves may be wrong. Only a run of one shard takes such a copy.
+    ///
+    /// # Errors
+    ///
+    /// `NoSuchShard` if each disk that was asked has answered, and too few have their shards.
     pub(super) async fn obtain(&self) -> Result<Obtained, Failure> {
         let mut last_resorts = Vec::new();
+        let mut has_unresponsive_source = false;
         for source in self.placement.copy_sources(self.slot) {
             if source.is_suspect() || self.latency(source.disk) >= DYING_LATENCY {
                 last_resorts.push(source);
@@ -69,10 +74,10 @@ impl<E: DaemonEnv> Search<'_, E> {
             match self.copy(source).await {
                 Ok(copy) if self.is_as_written(&copy) => return Ok(copy),
                 Ok(_) => last_resorts.push(source),
-                Err(_) => {}
+                Err(failure) => has_unresponsive_source |= !is_lack(&failure),
             }
         }
-        let failure = match self.reconstruct().await {
+        let mut failure = match self.reconstruct().await {
             Ok(obtained) => return Ok(obtained),
             Err(failure) => failure,
         };
@@ -82,8 +87,12 @@ impl<E: DaemonEnv> Search<'_, E> {
             match self.copy(source).await {
                 Ok(copy) if self.is_as_written(&copy) => return Ok(copy),
                 Ok(copy) if self.run.len() == 1 => doubtful = Some(copy.shards),
-                Ok(_) | Err(_) => {}
+                Ok(_) => {}
+                Err(failure) => has_unresponsive_source |= !is_lack(&failure),
             }
+        }
+        if has_unresponsive_source && is_lack(&failure) {
+            failure.code = ErrorCode::Unavailable;
         }
         let shards = doubtful.ok_or(failure)?;
         Ok(Obtained { shards, _memory: self.reserve(OWN_SHARDS).await? })
@@ -165,6 +174,7 @@ impl<E: DaemonEnv> Search<'_, E> {
         let mut came = SlotMask::EMPTY;
         let mut on_their_way = SlotMask::EMPTY;
         let mut gathered = Vec::new();
+        let mut code = ErrorCode::NoSuchShard;
         loop {
             let candidates =
                 came.iter().chain(on_their_way.iter()).chain(waiting.iter().map(|(slot, _)| *slot));
@@ -173,7 +183,7 @@ impl<E: DaemonEnv> Search<'_, E> {
                 if !wrong.is_empty() {
                     text += &format!("; those of slots {wrong:?} are not what they should be");
                 }
-                return Err(Failure::new(ErrorCode::Unavailable, text));
+                return Err(Failure::new(code, text));
             };
             if sources.difference(came).is_empty() {
                 gathered.retain(|(slot, _): &(SlotIndex, _)| sources.contains(*slot));
@@ -191,7 +201,12 @@ impl<E: DaemonEnv> Search<'_, E> {
                     came.insert(slot);
                     gathered.push((slot, shards));
                 }
-                Err(error) => debug!(shard = %name, %error, "donor has no shard"),
+                Err(error) => {
+                    debug!(shard = %name, %error, "donor has no shard");
+                    if !is_lack(&error) {
+                        code = ErrorCode::Unavailable;
+                    }
+                }
             }
         }
     }
@@ -202,14 +217,16 @@ impl<E: DaemonEnv> Search<'_, E> {
         disks: Vec<&DiskAt>,
         run: &[ExpectedShard],
     ) -> Result<Vec<Fetched>, Failure> {
-        let mut last = Failure::new(ErrorCode::NoSuchShard, "no disk to ask");
+        let mut reason = Failure::new(ErrorCode::NoSuchShard, "no disk to ask");
         for disk in disks {
             match fetch(self.node, (disk, slot), run, self.priority).await {
                 Ok(shards) => return Ok(shards),
-                Err(failure) => last = failure,
+                Err(failure) if is_lack(&reason) => reason = failure,
+                // An earlier disk has not answered, and may have the run.
+                Err(_) => {}
             }
         }
-        Err(last)
+        Err(reason)
     }
 
     fn decode(&self, donors: Vec<(SlotIndex, Fetched)>) -> Result<Decoded, Failure> {
@@ -245,6 +262,11 @@ impl<E: DaemonEnv> Search<'_, E> {
             (false, true) => Err(internal("the shard that was made does not fit its stripe".to_owned())),
         }
     }
+}
+
+/// Whether the disks have answered that they lack a shard. Another attempt would not help soon, unlike after a timeout.
+fn is_lack(failure: &Failure) -> bool {
+    matches!(failure.code, ErrorCode::NoSuchShard | ErrorCode::DamagedShard)
 }
 
 /// The slots whose shards do not match their digests, except `slot`.

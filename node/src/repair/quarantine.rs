@@ -54,6 +54,11 @@ impl Quarantine {
         self.all().is_empty()
     }
 
+    /// Whether the failures of further shards are not counted.
+    pub(crate) fn is_full(&self) -> bool {
+        self.all().len() >= FAILING_MAX
+    }
+
     /// Forgets a shard that is whole.
     pub(crate) fn made(&self, disk: DiskId, shard: &ShardName) {
         self.all().remove(&(disk, *shard));

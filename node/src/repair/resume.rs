@@ -20,7 +20,7 @@ pub(crate) struct Progress {
 impl Progress {
     /// Records that the extent failed. Returns whether there was room for it among `left_max` such extents.
     pub(crate) fn leave(&mut self, extent: ExtentId, left_max: usize) -> bool {
-        let has_room = self.left.len() < left_max;
+        let has_room = self.left.len() < left_max || self.left.contains(&extent);
         if has_room {
             self.left.insert(extent);
         }
@@ -88,6 +88,7 @@ mod tests {
         let mut progress = Progress::default();
         assert!((0..LEFT_MAX as u128).all(|extent| progress.leave(ExtentId(extent), LEFT_MAX)));
         assert!(!progress.leave(ExtentId(u128::MAX), LEFT_MAX));
+        assert!(progress.leave(ExtentId(0), LEFT_MAX), "it is remembered already");
         assert_eq!(progress.left.len(), LEFT_MAX);
     }
 }

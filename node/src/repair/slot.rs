@@ -6,6 +6,9 @@
 //!
 //! An attempt continues where the one before broke off. Extents that fail are tried again at the end of the attempt,
 //! and then in the next one. The slot is whole once no extent is left.
+//!
+//! After a restore of the metadata, a slot may have any number of extents whose shards are gone. They must not hold up the
+//! extents behind them. So an extent that the other disks lack is no failure: it is reported as missing at once.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -118,7 +121,7 @@ impl<'a, E: DaemonEnv> SlotRebuild<'a, E> {
             async move {
                 // Extents that the slot is known to miss have jobs of their own, which fill and report them one by one.
                 let is_known = extent.missing.contains(slot);
-                let made = if is_known { Ok(true) } else { make_if_it_fits(maker, extent, is_full).await };
+                let made = if is_known { Ok(true) } else { make_if_possible(maker, extent, is_full).await };
                 (extent.extent, made)
             }
         };
@@ -130,9 +133,13 @@ impl<'a, E: DaemonEnv> SlotRebuild<'a, E> {
                 Ok(true) => {}
                 Ok(false) => left_out.push(extent),
                 Err(failure) => {
+                    if !is_of_disk(&failure) && !progress.leave(extent, limits.remembered_extents) {
+                        // The metadata remembers the extents for which the node has no room.
+                        left_out.push(extent);
+                    }
                     // The extents must be reported before the cursor passes them.
                     report_left_out(node, disk, placement, slot, std::mem::take(&mut left_out)).await?;
-                    note_failed(failed, extent, failure, progress, limits)?;
+                    note_failed(failed, extent, failure, limits)?;
                 }
             }
             if left_out.is_empty() {
@@ -147,7 +154,10 @@ impl<'a, E: DaemonEnv> SlotRebuild<'a, E> {
     /// shards that only they have.
     async fn give_up(&mut self, progress: &mut Progress) -> Result<(), Failure> {
         let Self { node, disk, ref placement, slot, ref mut failed, .. } = *self;
-        let is_aside = |extent: &ExtentId| node.repair.quarantine.has(disk, placement.group, slot, *extent);
+        let quarantine = &node.repair.quarantine;
+        // A full quarantine takes no further shard, so the slot would wait for ever.
+        let is_full = quarantine.is_full();
+        let is_aside = |extent: &ExtentId| is_full || quarantine.has(disk, placement.group, slot, *extent);
         let given_up: BTreeSet<ExtentId> = progress.left.iter().copied().filter(is_aside).collect();
         report_left_out(node, disk, placement, slot, given_up.iter().copied().collect()).await?;
         progress.left.retain(|extent| !given_up.contains(extent));
@@ -203,9 +213,10 @@ fn held_at_once(extents: &[ExtentToRepair], geometry: Geometry, bytes_max: u64) 
     Ok(extents.len())
 }
 
-/// Repairs an extent for a rebuild. Returns false when the disk `is_full` and the extent has to be left out. While
-/// another disk still has the slot's shards, nothing is left out, since that disk keeps them until all are here.
-async fn make_if_it_fits<E: DaemonEnv>(
+/// Repairs an extent for a rebuild. Returns false when it has to be left out, because its shards are gone or the disk
+/// `is_full`. While another disk still has the slot's shards, a full disk leaves nothing out, since that disk keeps them until
+/// all are here.
+async fn make_if_possible<E: DaemonEnv>(
     maker: &ShardRepairer<'_, E>,
     extent: ExtentToRepair,
     is_full: &AtomicBool,
@@ -215,6 +226,7 @@ async fn make_if_it_fits<E: DaemonEnv>(
     }
     match maker.repair_extent(extent).await {
         Ok(()) => Ok(true),
+        Err(error) if error.code == ErrorCode::NoSuchShard => Ok(false),
         Err(error) if error.code == ErrorCode::DiskFull && !maker.has_source() => {
             is_full.store(true, Ordering::Relaxed);
             Ok(false)
@@ -229,10 +241,9 @@ fn note_failed(
     failed: &mut Vec<(ExtentId, Failure)>,
     extent: ExtentId,
     failure: Failure,
-    progress: &mut Progress,
     limits: &RepairLimits,
 ) -> Result<(), Failure> {
-    if is_of_disk(&failure) || !progress.leave(extent, limits.remembered_extents) {
+    if is_of_disk(&failure) {
         return Err(failure);
     }
     failed.push((extent, failure.clone()));
@@ -274,16 +285,15 @@ mod tests {
     #[test]
     fn failed_extents_have_a_bound() {
         let limits = crate::Limits::DEFAULT.repair;
-        let (mut failed, mut progress) = (Vec::new(), Progress::default());
+        let mut failed = Vec::new();
         let mut note = |extent, code| {
-            note_failed(&mut failed, ExtentId(extent), Failure::new(code, "x"), &mut progress, &limits)
-                .is_ok()
+            note_failed(&mut failed, ExtentId(extent), Failure::new(code, "x"), &limits).is_ok()
         };
         let noted = (1..100).take_while(|extent| note(*extent, ErrorCode::Unavailable)).count();
         assert_eq!(noted, limits.failed_extents - 1);
-        let (mut failed, mut progress) = (Vec::new(), Progress::default());
+        let mut failed = Vec::new();
         let broken = Failure::new(ErrorCode::DiskFailed, "x");
-        assert!(note_failed(&mut failed, ExtentId(1), broken, &mut progress, &limits).is_err());
+        assert!(note_failed(&mut failed, ExtentId(1), broken, &limits).is_err());
     }
 
     /// One hold of the lock covers a bounded number of the slot's bytes, whatever the lengths of extents, and at least

@@ -425,13 +425,6 @@ impl Cluster {
         options.scrub_hours = late.unwrap_or_else(|| hours_around(host.wall_ms()));
         options.queue_max = tunables.queue_max;
         options.limits = tunables.limits.of_node(tunables.page_max);
-        // Such runs may have extents whose shards are gone for good. With small limits, a rebuild would pass one of them in a minute,
-        // or none.
-        if self.plan.beyond || self.plan.has(FaultClass::Salvage) || self.plan.has(FaultClass::Vault) {
-            let default = node::Limits::DEFAULT.repair;
-            options.limits.repair.failed_extents = default.failed_extents;
-            options.limits.repair.remembered_extents = default.remembered_extents;
-        }
         options
     }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use placement::SlotState;
 use proto::wire::command::Action;
-use proto::{ByteSize, wire};
+use proto::{ByteSize, ShardName, SlotIndex, wire};
 use sim::world::cluster::Cluster;
 
 use crate::calls::Calls;
@@ -47,6 +47,34 @@ fn a_rebuild_forgets_no_failed_extent() {
             assert!(extent.missing == 1 || has(cluster, first_shard(&extent)), "after {outage:?}");
         });
     }
+}
+
+/// Extents whose shards are gone do not hold up the repair of the extents behind them.
+#[test]
+fn lost_extents_do_not_hold_up_a_rebuild() {
+    scenario(plan(4), async |cluster, world| {
+        for number in 0..60 {
+            put(cluster, &number.to_string(), 1).await;
+        }
+        let group = extent(cluster).group;
+        let of_group =
+            || Vec::from_iter(metadata(cluster).committed().into_iter().filter(|it| it.group.id == group.id));
+        let mut lost = of_group();
+        let intact = lost.pop().unwrap();
+        assert!(lost.len() > 20, "{}", lost.len());
+        for extent in &lost {
+            let (shard, disk) = first_shard(extent);
+            damage(cluster, (shard, disk));
+            damage(cluster, (ShardName { slot: SlotIndex(1), ..shard }, group.slots[1].disk));
+        }
+        let to = spare_disk(cluster);
+        move_slot(cluster, to).await;
+        world.sleep(5 * SECOND).await;
+        assert!(is_moved(cluster) && has(cluster, (first_shard(&intact).0, to)));
+        for extent in of_group() {
+            assert_eq!(extent.missing & 1 == 0, extent.id == intact.id, "extent {}", extent.id);
+        }
+    });
 }
 
 /// A slot that moves to a full disk loses no shard that its former disk still has.
