@@ -23,7 +23,7 @@ struct Replay {
     /// The objects that the authors had replaced or deleted when others changed the file.
     originals: Vec<(u64, Version)>,
     /// The same for a change that removes the authors' version and adds a new one at the same instant, as another restore does.
-    /// Nothing tells which came first, so the new version may count as an edit or not.
+    /// Nothing tells which came first, so the new version may count as an edit or not. Originals that were current again at an edit are here, too.
     possible_originals: Vec<(u64, Version)>,
     /// Others have added or deleted versions after the first change of the authors.
     has_later_work: bool,
@@ -91,6 +91,11 @@ impl Replay {
             && staying != before.keys().next_back()
             && staying.is_none_or(|number| self.versions.contains_key(number));
         let is_on_top = has_new_top && !has_left;
+        if has_new_top {
+            // The authors may have removed everything above an original. A version on top of it has none of their damage.
+            let uncovered = self.originals.extract_if(.., |(number, _)| Some(*number) == newest(before));
+            self.possible_originals.extend(uncovered);
+        }
         if is_damaged && (is_on_top || (is_null_on_top && newest(after) != newest(before))) {
             self.originals.extend(current(&self.versions).map(|(number, it)| (number, it.clone())));
         } else if is_damaged && has_new_top {
