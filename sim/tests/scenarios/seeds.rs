@@ -1,9 +1,14 @@
 //! Tests of the simulator itself. They hold for any seed.
 
+use proto::{ShardName, SlotIndex};
+use sim::checkers;
 use sim::run::{RunOptions, journeys, run};
+use sim::world::cluster::Cluster;
 use sim::world::fault_class::FaultClass;
 use sim::world::verdict::{Kind, Report};
-use simhost::TraceOutput;
+use simhost::{TraceOutput, World, WorldOptions};
+
+use crate::small::{self, SECOND};
 
 fn run_seed(seed: u64, plant: Option<&str>) -> Report {
     let without = vec![FaultClass::LyingMeta, FaultClass::Ransomware, FaultClass::UndoDrill];
@@ -16,6 +21,27 @@ fn run_seed(seed: u64, plant: Option<&str>) -> Report {
 fn the_canary_is_found() {
     let report = run_seed(1, Some("canary"));
     assert_eq!(report.findings.first().map(|finding| finding.kind), Some(Kind::Correctness));
+}
+
+/// A cluster that cannot heal, because data is gone, has failed in correctness.
+#[test]
+fn a_healing_that_lacks_data_is_a_loss() {
+    let world = World::new(WorldOptions::new(5));
+    let cluster = Cluster::build(&world, small::plan(4));
+    let story = async {
+        cluster.found().await.unwrap();
+        small::put(&cluster, "a", 1).await;
+        let extent = small::extent(&cluster);
+        // The code tolerates the loss of one shard.
+        for (slot, place) in (0..2).map(SlotIndex).zip(&extent.group.slots) {
+            small::damage(&cluster, (ShardName { slot, ..small::first_shard(&extent).0 }, place.disk));
+        }
+        checkers::healing(&cluster, SECOND).await;
+    };
+    let ended = world.run(900 * SECOND, story);
+    world.end_of_days();
+    let findings = cluster.findings.all();
+    assert_eq!(findings.first().map(|it| it.kind), Some(Kind::Correctness), "{ended:?}: {findings:?}");
 }
 
 /// The same seed gives the same trace, and another seed a different one.
