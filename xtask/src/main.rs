@@ -88,6 +88,8 @@ enum Command {
     Machines(machines::Arguments),
     /// Plant small faults in a copy of the production code, and check whether the simulator notices them.
     Mutants(mutants::Arguments),
+    /// List the branches in the code for shards that no seed takes, each with the test that does.
+    Reach(mutants::reach::Arguments),
     /// Generate the Rust code of the messages after a change of `proto/schema`.
     Messages,
     /// Run a measurement.
@@ -134,6 +136,7 @@ fn execute(command: Command) -> anyhow::Result<ExitCode> {
         Command::ChaosPlants => chaos::plants()?,
         Command::Machines(arguments) => machines::run(&arguments)?,
         Command::Mutants(arguments) => return mutants::run(&arguments),
+        Command::Reach(arguments) => in_workspace(|_| mutants::reach::run(&arguments))?,
         Command::Messages => run::cargo(&["run", "--package", "cadole-messages"], &[])?,
         Command::Bench(arguments) => benchdriver::run(&arguments)?,
         Command::S3Tests(arguments) => return s3_tests::run(&arguments),

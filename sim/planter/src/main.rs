@@ -15,6 +15,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 
+use places::Wanted;
+
 /// The crates that get faults.
 const CRATES: [&str; 7] = ["client", "env", "meta", "meta/placement", "meta/state", "node", "node/store"];
 /// The name of the crate with the switches.
@@ -22,15 +24,16 @@ const SWITCH: &str = "mutant";
 
 fn main() -> anyhow::Result<()> {
     let arguments: Vec<PathBuf> = env::args_os().skip(1).map(PathBuf::from).collect();
-    let [copy, places, without] = &arguments[..] else {
+    let [copy, places, without, measured @ ..] = &arguments[..] else {
         bail!(
-            "usage: cadole-planter COPY PLACES WITHOUT\nplants faults in COPY, a copy of a checkout, and writes the list of places to \
-             the file PLACES; the places whose numbers stand in the file WITHOUT get no switch"
+            "usage: cadole-planter COPY PLACES WITHOUT [PATH…]\nplants faults in COPY, a copy of a checkout, and writes the list of places to \
+             the file PLACES; the places whose numbers stand in the file WITHOUT get no switch; with a PATH, it only marks the \
+             branches of these files and directories"
         )
     };
     let without = fs::read_to_string(without).unwrap_or_default();
     let without = without.split_whitespace().map(str::parse).collect::<Result<BTreeSet<u32>, _>>()?;
-    let planted = plant_all(copy, &without)?;
+    let planted = plant_all(copy, &without, measured)?;
     for (kind, count) in places::count(&planted) {
         eprintln!("{count:>6} {kind}");
     }
@@ -38,16 +41,33 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Plants faults in all production code of a copy, and adds the crate with the switches.
-fn plant_all(copy: &Path, without: &BTreeSet<u32>) -> anyhow::Result<Vec<places::PlantedFault>> {
+/// Plants faults in all production code of a copy, and adds the crate with the switches. If any paths are `measured`, it only marks
+/// their branches, and leaves the other crates as they are, so that they need not be compiled again.
+fn plant_all(
+    copy: &Path,
+    without: &BTreeSet<u32>,
+    measured: &[PathBuf],
+) -> anyhow::Result<Vec<places::PlantedFault>> {
+    let wanted = if measured.is_empty() { Wanted::All } else { Wanted::Branches };
+    if let Some(absent) = measured.iter().find(|path| !copy.join(path).exists()) {
+        bail!("{} does not exist", absent.display());
+    }
     let (mut all, mut next) = (Vec::new(), 1);
     for name in CRATES {
         let mut files = Vec::new();
         list(&copy.join(name).join("src"), &mut files)?;
-        for path in production(files)? {
+        files = production(files)?;
+        if wanted == Wanted::Branches {
+            files.retain(|file| measured.iter().any(|path| file.starts_with(copy.join(path))));
+        }
+        if files.is_empty() {
+            continue;
+        }
+        for path in files {
             let source = fs::read_to_string(&path)?;
             let file = path.strip_prefix(copy).unwrap_or(&path).display().to_string();
-            let planted = places::plant(&file, &source, next, without).with_context(|| file.clone())?;
+            let planted =
+                places::plant(&file, &source, next, wanted, without).with_context(|| file.clone())?;
             next = planted.next;
             all.extend(planted.places);
             fs::write(&path, planted.source)?;
@@ -65,8 +85,10 @@ fn plant_all(copy: &Path, without: &BTreeSet<u32>) -> anyhow::Result<Vec<places:
         "[package]\nname = \"{SWITCH}\"\nversion = \"0.0.0\"\nedition.workspace = true\n\n[dependencies]\nrustix = {{ workspace = true, features = [\"mm\"] }}\n"
     );
     fs::write(switch.join("Cargo.toml"), manifest)?;
-    // Planted code is generated, so warnings about its style are useless.
-    edit(&copy.join("Cargo.toml"), "[workspace.lints.rust]\n", "warnings = \"allow\"\n")?;
+    if wanted == Wanted::All {
+        // Planted code is generated, so warnings about its style are useless.
+        edit(&copy.join("Cargo.toml"), "[workspace.lints.rust]\n", "warnings = \"allow\"\n")?;
+    }
     let dependency = format!("{SWITCH} = {{ path = \"{SWITCH}\" }}\n");
     edit(&copy.join("Cargo.toml"), "[workspace.dependencies]\n", &dependency)?;
     edit(&copy.join("Cargo.toml"), "members = [", &format!("\"{SWITCH}\", "))?;

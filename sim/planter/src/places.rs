@@ -57,6 +57,15 @@ pub(crate) enum Kind {
     Ignored,
 }
 
+/// The places that get a switch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    /// Faults and branches.
+    All,
+    /// Only the marks of branches, which hardly slow a program down.
+    Branches,
+}
+
 /// A source file with a switch at each place.
 #[derive(Debug)]
 pub(crate) struct Planted {
@@ -74,12 +83,19 @@ pub(crate) struct Planted {
 /// # Errors
 ///
 /// When the file is no Rust.
-pub(crate) fn plant(file: &str, source: &str, first: u32, without: &BTreeSet<u32>) -> syn::Result<Planted> {
+pub(crate) fn plant(
+    file: &str,
+    source: &str,
+    first: u32,
+    wanted: Wanted,
+    without: &BTreeSet<u32>,
+) -> syn::Result<Planted> {
     let parsed = syn::parse_file(source)?;
     let constants = parsed.items.iter().filter_map(number).collect();
     let mut finder = Finder {
         file,
         source,
+        wanted,
         without,
         constants,
         next: first,
@@ -124,6 +140,7 @@ fn number(item: &Item) -> Option<String> {
 struct Finder<'a> {
     file: &'a str,
     source: &'a str,
+    wanted: Wanted,
     without: &'a BTreeSet<u32>,
     constants: BTreeSet<String>,
     next: u32,
@@ -137,7 +154,7 @@ impl Finder<'_> {
     fn place(&mut self, kind: Kind, piece: &Range<usize>) -> Option<u32> {
         let id = self.next;
         self.next += 1;
-        if self.without.contains(&id) {
+        if self.without.contains(&id) || (self.wanted == Wanted::Branches && kind != Kind::Branch) {
             return None;
         }
         let text = self.source.get(piece.clone()).unwrap_or_default();
@@ -156,18 +173,26 @@ impl Finder<'_> {
         }
     }
 
+    /// Numbers a branch. Its text is the `word`, and the `cause`: the condition or the pattern that leads there.
+    fn branch_place(&mut self, word: &str, cause: &impl Spanned) -> Option<u32> {
+        let id = self.place(Kind::Branch, &cause.span().byte_range())?;
+        let place = self.places.last_mut()?;
+        place.text = format!("{word} {}", place.text);
+        Some(id)
+    }
+
     /// Marks that a block is entered.
-    fn branch(&mut self, block: &Block) {
+    fn branch(&mut self, block: &Block, word: &str, cause: &impl Spanned) {
         let begin = block.brace_token.span.open().byte_range().end;
-        if let Some(id) = self.place(Kind::Branch, &block.span().byte_range()) {
+        if let Some(id) = self.branch_place(word, cause) {
             self.edits.insert(begin, format!(" ::mutant::branch({id});"));
         }
     }
 
     /// The expression after `else`: a block, or another `if`.
-    fn otherwise(&mut self, expression: &Expr) {
+    fn otherwise(&mut self, expression: &Expr, condition: &Expr) {
         if let Expr::Block(block) = expression {
-            self.branch(&block.block);
+            self.branch(&block.block, "unless", condition);
         }
         self.visit_expr(expression);
     }
@@ -369,19 +394,19 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     fn visit_local_init(&mut self, init: &'ast LocalInit) {
         self.visit_expr(&init.expr);
         if let Some((_, otherwise)) = &init.diverge {
-            self.otherwise(otherwise);
+            self.otherwise(otherwise, &init.expr);
         }
     }
 
     fn visit_expr_if(&mut self, expression: &'ast ExprIf) {
         self.condition(&expression.cond);
-        self.branch(&expression.then_branch);
+        self.branch(&expression.then_branch, "if", &expression.cond);
         self.visit_block(&expression.then_branch);
         match &expression.else_branch {
-            Some((_, otherwise)) => self.otherwise(otherwise),
+            Some((_, otherwise)) => self.otherwise(otherwise, &expression.cond),
             None => {
                 let end = expression.span().byte_range().end;
-                if let Some(id) = self.place(Kind::Branch, &expression.cond.span().byte_range()) {
+                if let Some(id) = self.branch_place("unless", &expression.cond) {
                     self.edits.insert(end, format!(" else {{ ::mutant::branch({id}); }}"));
                 }
             }
@@ -393,12 +418,12 @@ impl<'ast> Visit<'ast> for Finder<'_> {
             self.condition(&pattern.guard);
         }
         match &*arm.body {
-            Expr::Block(block) if block.label.is_none() => self.branch(&block.block),
+            Expr::Block(block) if block.label.is_none() => self.branch(&block.block, "case", &arm.pat),
             body => {
                 let piece = body.span().byte_range();
                 let is_alone =
                     matches!(body, Expr::Return(_) | Expr::Break(_) | Expr::Continue(_) | Expr::Macro(_));
-                if let Some(id) = self.place(Kind::Branch, &piece) {
+                if let Some(id) = self.branch_place("case", &arm.pat) {
                     // In a tuple temporaries live as long as without the switch; in a block they would end earlier.
                     let (before, after) = if is_alone { ("{ ", " }") } else { ("(", ").1") };
                     let then = if is_alone { ";" } else { "," };
@@ -463,7 +488,7 @@ mod tests {
     use super::*;
 
     fn planted(source: &str) -> Planted {
-        plant("a.rs", source, 1, &BTreeSet::new()).expect("it is Rust")
+        plant("a.rs", source, 1, Wanted::All, &BTreeSet::new()).expect("it is Rust")
     }
 
     fn kinds(source: &str) -> Vec<Kind> {
@@ -515,14 +540,23 @@ mod tests {
         );
     }
 
+    /// The measure of reach gets no faults, and each branch is named by its cause.
+    #[test]
+    fn branches_name_their_causes() {
+        let source = "fn f(a: A) { let Some(b) = a.b() else { return }; if b < 2 { g(); } match b { 0 => {} _ => h() } }";
+        let planted = plant("a.rs", source, 1, Wanted::Branches, &BTreeSet::new()).expect("it is Rust");
+        let texts = Vec::from_iter(planted.places.iter().map(|place| &*place.text));
+        assert_eq!(texts, ["unless a.b()", "if b < 2", "unless b < 2", "case 0", "case _"]);
+    }
+
     /// A place without a switch uses up its number, also if it is the last one of its file.
     #[test]
     fn numbers_stay() {
         let source = "fn f(a: u8, b: u8) -> u8 { a.min(b).max(3) }";
         assert!(planted(source).source.contains("::mutant::max(1, ::mutant::min(2, a, b), 3)"));
-        let left = plant("a.rs", source, 1, &BTreeSet::from([1])).expect("it is Rust");
+        let left = plant("a.rs", source, 1, Wanted::All, &BTreeSet::from([1])).expect("it is Rust");
         assert!(left.source.contains("::mutant::min(2, a, b).max(3)"), "{}", left.source);
-        let last = plant("a.rs", source, 1, &BTreeSet::from([2])).expect("it is Rust");
+        let last = plant("a.rs", source, 1, Wanted::All, &BTreeSet::from([2])).expect("it is Rust");
         assert_eq!((last.places.len(), last.next), (1, 3));
     }
 }

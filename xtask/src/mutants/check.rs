@@ -36,14 +36,19 @@ pub(super) struct Ended {
 }
 
 impl Check {
-    /// The first seeds, and all unit tests of the planted crates.
+    /// The first seeds.
+    pub(super) fn seeds(count: u64) -> Vec<Self> {
+        (1..=count).map(|seed| Self::Seed(Case::of_campaign(seed))).collect()
+    }
+
+    /// The scenarios, and all unit tests of the planted crates.
     ///
     /// # Errors
     ///
-    /// When the tests cannot be listed.
-    pub(super) fn all(planted: &Planted, seeds: u64) -> anyhow::Result<Vec<Self>> {
-        let mut checks: Vec<Self> = (1..=seeds).map(|seed| Self::Seed(Case::of_campaign(seed))).collect();
-        for program in &planted.tests {
+    /// When the tests cannot be built or listed.
+    pub(super) fn tests(planted: &Planted) -> anyhow::Result<Vec<Self>> {
+        let mut checks = Vec::new();
+        for program in &planted.tests()? {
             let listed = run::output(program.command().args(["--list", "--format=terse", "--skip=seeds::"]))?;
             let names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
             checks.extend(names.map(|name| Self::Test(program.clone(), name.to_owned())));

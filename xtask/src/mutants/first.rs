@@ -66,6 +66,16 @@ impl FirstPass {
         self.passed.iter().filter(|passed| passed.check.is_seed())
     }
 
+    /// The number of checks that have passed.
+    pub(super) fn passed(&self) -> usize {
+        self.passed.len()
+    }
+
+    /// The checks that have reached the place, the fastest first.
+    pub(super) fn reaching(&self, place: usize) -> impl Iterator<Item = &Check> {
+        self.passed.iter().filter(move |passed| passed.reaches(place)).map(|passed| &passed.check)
+    }
+
     /// Returns true if any check has reached the place.
     pub(super) fn reaches(&self, place: usize) -> bool {
         self.passed.iter().any(|passed| passed.reaches(place))

@@ -8,6 +8,7 @@ mod check;
 mod first;
 mod planted;
 mod programs;
+pub(crate) mod reach;
 mod report;
 mod trial;
 
@@ -22,7 +23,7 @@ use support::stop::Stop;
 
 use check::Check;
 use first::FirstPass;
-use planted::Planted;
+use planted::{Planted, Switches};
 use trial::Trials;
 
 /// Real time after which a seed is killed and counts as a crash.
@@ -67,11 +68,13 @@ pub(crate) struct Arguments {
 /// When the copy does not compile, or the simulator cannot be started.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     packages::ensure_compilers()?;
-    let with_tests = !arguments.without_tests && !arguments.reach;
-    let planted = Planted::build(with_tests)?;
+    let planted = Planted::build(Switches::Faults)?;
     let program = Program::of(&planted.simulator, TIME_LIMIT, &Stop::on_signals()?);
     let jobs = arguments.jobs.unwrap_or_else(cores);
-    let checks = Check::all(&planted, arguments.seeds)?;
+    let mut checks = Check::seeds(arguments.seeds);
+    if !arguments.without_tests && !arguments.reach {
+        checks.extend(Check::tests(&planted)?);
+    }
     let first = FirstPass::run(&program, &planted, checks, jobs)?;
     report::reach(&planted, &first)?;
     if arguments.reach {

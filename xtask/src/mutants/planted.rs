@@ -12,6 +12,7 @@ use support::run;
 use support::tree;
 
 use super::programs::{self, Program};
+use crate::test::workspace::Workspace;
 
 /// The copy is planted up to this number of times. Each time the places whose switches do not compile are left out; the
 /// compiler names those of one crate only after the crates that it depends on compile.
@@ -19,22 +20,24 @@ const ATTEMPTS: usize = 12;
 /// Each call of a switch begins with this text. Its first argument is the number of the place.
 const SWITCH: &str = "::mutant::";
 
-/// Selects the unit tests of the crates that have faults, and the tests of the client and of placement against fakes.
-const TESTS: [&str; 10] = [
-    "--package=cadole-client",
-    "--package=cadole-env",
-    "--package=cadole-meta",
-    "--package=cadole-node",
-    "--package=cadole-placement",
-    "--package=cadole-state",
-    "--package=cadole-store",
-    "--lib",
-    "--test=faults",
-    "--test=placement",
-];
+/// The crates that get faults.
+const FAULTY: [&str; 7] = ["client", "env", "meta", "node", "placement", "state", "store"];
+/// The tests of the client and of placement against fakes.
+const AGAINST_FAKES: [&str; 2] = ["--test=faults", "--test=placement"];
+/// The crates whose unit tests can reach the code that moves, repairs, recodes or drops shards.
+const WITH_SHARDS: [&str; 3] = ["meta", "node", "state"];
 
 /// Selects the stories on simulated clusters.
 const SCENARIOS: [&str; 2] = ["--workspace", "--test=scenarios"];
+
+/// The switches of a copy.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Switches {
+    /// Faults and the marks of branches, in all production code.
+    Faults,
+    /// Only the marks of branches, in these files and directories.
+    Branches(&'static [&'static str]),
+}
 
 /// The copy and its programs.
 #[derive(Debug)]
@@ -43,8 +46,9 @@ pub(super) struct Planted {
     pub(super) dir: PathBuf,
     /// The simulator.
     pub(super) simulator: PathBuf,
-    /// The unit tests of the crates that have faults.
-    pub(super) tests: Vec<Arc<Program>>,
+    switches: Switches,
+    /// The arguments with which cargo works on the copy.
+    place: [String; 4],
     /// All places, by number.
     pub(super) places: Vec<PlantedFault>,
 }
@@ -74,14 +78,19 @@ impl PlantedFault {
 }
 
 impl Planted {
-    /// Plants the checkout, and builds its simulator and, `with_tests`, its unit tests.
+    /// Plants the checkout, and builds its simulator.
     ///
     /// # Errors
     ///
     /// When the copy does not compile for another reason than the switches.
-    pub(super) fn build(with_tests: bool) -> anyhow::Result<Self> {
+    pub(super) fn build(switches: Switches) -> anyhow::Result<Self> {
         let target = run::target_directory()?;
-        let dir = target.join("mutants");
+        // Thousands of switches take long to compile, so a quicker check first finds those that do not fit.
+        let (name, measured, first_step, environment) = match switches {
+            Switches::Faults => ("mutants", &[][..], "check", &[("CARGO_INCREMENTAL", "0")][..]),
+            Switches::Branches(paths) => ("reach", paths, "build", &[][..]),
+        };
+        let dir = target.join(name);
         let (fresh, copy) = (dir.join("fresh"), dir.join("copy"));
         let (places, without) = (dir.join("places.json"), dir.join("without.txt"));
         let manifest = copy.join("Cargo.toml").to_string_lossy().into_owned();
@@ -93,29 +102,39 @@ impl Planted {
         for _ in 0..ATTEMPTS {
             tree::copy_checkout(&fresh)?;
             fs::write(&without, refused.iter().map(|id: &usize| format!("{id}\n")).collect::<String>())?;
-            run::check(Command::new(&planter).args([&fresh, &places, &without]))?;
+            run::check(Command::new(&planter).args([&fresh, &places, &without]).args(measured))?;
             tree::mirror(&fresh, &copy)?;
-            let more = refused_places(&copy, &simulator)?;
+            let more = refused_places(&copy, first_step, &simulator)?;
             if more.is_empty() {
-                run::cargo(
-                    &[&["build"], &simulator[..]].concat(),
-                    &[("CARGO_TERM_QUIET", "true"), ("CARGO_INCREMENTAL", "0")],
-                )?;
+                run::cargo(&[&["build", "--quiet"], &simulator[..]].concat(), environment)?;
                 let simulator = dir.join("cadole-sim");
                 fs::copy(target.join("debug/cadole-sim"), &simulator)?;
-                let mut tests = Vec::new();
-                if with_tests {
-                    tests.extend(programs::build(&[&SCENARIOS, &place[..]].concat())?);
-                    tests.extend(programs::build(&[&TESTS, &place[..]].concat())?);
-                }
-                let tests = tests.into_iter().map(Arc::new).collect();
                 let places = serde_json::from_str(&fs::read_to_string(&places)?)?;
-                return Ok(Self { dir, simulator, tests, places });
+                return Ok(Self { dir, simulator, switches, place: place.map(str::to_owned), places });
             }
             eprintln!("{} places cannot have a switch, and are left out", more.len());
             refused.extend(more);
         }
         bail!("the planted copy in {} still does not compile", copy.display())
+    }
+
+    /// Builds the scenarios, and the unit tests of the crates with switches.
+    ///
+    /// # Errors
+    ///
+    /// When a test does not compile.
+    pub(super) fn tests(&self) -> anyhow::Result<Vec<Arc<Program>>> {
+        let (crates, suites) = match self.switches {
+            Switches::Faults => (&FAULTY[..], &AGAINST_FAKES[..]),
+            Switches::Branches(_) => (&WITH_SHARDS[..], &[][..]),
+        };
+        let mut packages = Workspace::read()?.feature_arguments();
+        packages.extend(crates.iter().map(|name| format!("--package=cadole-{name}")));
+        let packages = Vec::from_iter(packages.iter().map(String::as_str));
+        let place = self.place.each_ref().map(String::as_str);
+        let mut tests = programs::build(&[&SCENARIOS, &place[..]].concat())?;
+        tests.extend(programs::build(&[&packages[..], &["--lib"], suites, &place].concat())?);
+        Ok(tests.into_iter().map(Arc::new).collect())
     }
 }
 
@@ -139,10 +158,11 @@ struct Span {
     line_end: usize,
 }
 
-/// The places that prevent the copy from compiling. Empty if it compiles. `simulator` selects what cargo compiles.
-fn refused_places(copy: &Path, simulator: &[&str]) -> anyhow::Result<BTreeSet<usize>> {
+/// The places that prevent the copy from compiling. Empty if it compiles. `step` is the command of cargo, and `simulator` selects
+/// what it compiles.
+fn refused_places(copy: &Path, step: &str, simulator: &[&str]) -> anyhow::Result<BTreeSet<usize>> {
     let mut check = run::cargo_command();
-    check.args(["check", "--keep-going", "--quiet", "--message-format=json"]).args(simulator);
+    check.args([step, "--keep-going", "--quiet", "--message-format=json"]).args(simulator);
     let output = check.stderr(Stdio::inherit()).output().context("cannot start cargo")?;
     let mut refused = BTreeSet::new();
     if output.status.success() {

@@ -10,6 +10,8 @@ use support::run;
 /// A test program.
 #[derive(Debug)]
 pub(crate) struct Program {
+    /// The directory of its package, from the root of the workspace.
+    pub(super) package: String,
     executable: PathBuf,
     /// The working directory in which cargo would run it.
     dir: PathBuf,
@@ -56,7 +58,10 @@ fn program(line: &str) -> anyhow::Result<Option<Program>> {
         return Ok(None);
     }
     let dir = manifest.parent().context("a manifest lies in a directory")?.to_owned();
-    Ok(Some(Program { executable, dir }))
+    let root =
+        dir.ancestors().find(|it| it.join("Cargo.lock").is_file()).context("a workspace has a lock file")?;
+    let package = dir.strip_prefix(root)?.display().to_string();
+    Ok(Some(Program { package, executable, dir }))
 }
 
 impl Program {

@@ -10,7 +10,7 @@ mod python_lint;
 mod selection;
 mod services;
 mod times;
-mod workspace;
+pub(crate) mod workspace;
 
 use std::path::Path;
 

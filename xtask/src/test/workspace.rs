@@ -13,7 +13,7 @@ pub(super) const REAL: &str = "cadole-tests";
 
 /// The output of `cargo metadata`. All paths are absolute.
 #[derive(Deserialize)]
-pub(super) struct Workspace {
+pub(crate) struct Workspace {
     #[serde(rename = "workspace_root")]
     pub(super) root: PathBuf,
     pub(super) packages: Vec<Package>,
@@ -61,7 +61,7 @@ pub(super) struct Suite {
 }
 
 impl Workspace {
-    pub(super) fn read() -> anyhow::Result<Self> {
+    pub(crate) fn read() -> anyhow::Result<Self> {
         let metadata =
             run::output(run::cargo_command().args(["metadata", "--no-deps", "--format-version=1"]))?;
         Ok(serde_json::from_str(&metadata)?)
@@ -109,7 +109,7 @@ impl Workspace {
     }
 
     /// Selects the packages without a library. They ask for all features of the workspace: see `xtask/features`.
-    pub(super) fn feature_arguments(&self) -> Vec<String> {
+    pub(crate) fn feature_arguments(&self) -> Vec<String> {
         self.packages
             .iter()
             .filter(|package| package.library().is_none())

@@ -185,8 +185,8 @@ pub fn copy_checkout(copy: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Makes the files in `to` those of `from`. Files with the same content keep their times, so that cargo does not compile them
-/// again.
+/// Makes the files in `to` those of `from`. New files, and those with the same content, keep their times, so that cargo does not
+/// compile them again.
 ///
 /// # Errors
 ///
@@ -200,9 +200,14 @@ pub fn mirror(from: &Path, to: &Path) -> anyhow::Result<()> {
     }
     for (file, _) in Tree::of(from)?.files {
         let (source, copy) = (from.join(&file), to.join(&file));
-        if fs::read(&copy).ok() != Some(fs::read(&source)?) {
-            fs::create_dir_all(copy.parent().unwrap_or(to))?;
-            fs::copy(source, copy)?;
+        let before = fs::read(&copy).ok();
+        if before == Some(fs::read(&source)?) {
+            continue;
+        }
+        fs::create_dir_all(copy.parent().unwrap_or(to))?;
+        fs::copy(&source, &copy)?;
+        if before.is_none() {
+            File::open(copy)?.set_modified(fs::metadata(source)?.modified()?)?;
         }
     }
     Ok(())
