@@ -126,7 +126,7 @@ fn a_value_of_others_stays_even_if_the_intruder_had_set_it() {
 /// The plan lists an edited file, whichever of its versions are deleted by now.
 #[test]
 fn deleted_versions_hide_no_edit() {
-    let stories: [fn(&mut Cluster); 3] = [
+    let stories: [fn(&mut Cluster); 4] = [
         |cluster| {
             let draft = cluster.put_first("OTHER");
             cluster.delete_version_of_first("OTHER", draft);
@@ -138,6 +138,12 @@ fn deleted_versions_hide_no_edit() {
             cluster.delete_version_of_first("OTHER", encrypted);
         },
         |cluster| cluster.delete_version_of_first("THIEF", cluster.first_file().version),
+        |cluster| {
+            let original = cluster.first_file().version;
+            let encrypted = cluster.put_first("THIEF");
+            cluster.delete_version_of_first("THIEF", original);
+            cluster.delete_version_of_first("OTHER", encrypted);
+        },
     ];
     for (number, story) in stories.into_iter().enumerate() {
         let mut cluster = Cluster::with_authors();

@@ -284,10 +284,12 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     }
 }
 
-/// Whether the authors have deleted this version while it was current, and others have then gone on from an older one, or from none.
+/// Whether the authors have deleted this version while it was current or lay below their own, and others have then gone on from an older
+/// one, or from none.
 fn is_rolled_back(undo: &KeyUndo, row: &wire::ObjectRow, share: &Share) -> bool {
     if share.has_removed {
-        row.replaced_ms == 0 && undo.edited_ms >= departure_ms(row)
+        let was_the_file = row.replaced_ms == 0 || undo.buried_ms != 0;
+        was_the_file && undo.edited_ms >= departure_ms(row)
     } else {
         share.absence_ms.contains(&undo.first_arrival_ms)
     }
