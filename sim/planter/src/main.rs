@@ -82,7 +82,7 @@ fn plant_all(
     fs::create_dir_all(switch.join("src"))?;
     fs::write(switch.join("src/lib.rs"), include_str!("switch.rs"))?;
     let manifest = format!(
-        "[package]\nname = \"{SWITCH}\"\nversion = \"0.0.0\"\nedition.workspace = true\n\n[dependencies]\nrustix = {{ workspace = true, features = [\"mm\"] }}\n"
+        "[package]\nname = \"{SWITCH}\"\nversion = \"0.0.0\"\nedition.workspace = true\n\n[lints]\n\n[dependencies]\nrustix = {{ workspace = true, features = [\"mm\"] }}\n"
     );
     fs::write(switch.join("Cargo.toml"), manifest)?;
     if wanted == Wanted::All {

@@ -34,6 +34,7 @@ const MEASURED: &[&str] = &[
     "meta/src/leader/repair",
     "meta/src/leader/round.rs",
     "meta/src/server/jobs/recoding.rs",
+    "meta/state/src/features/recode",
     "meta/state/src/guards/drops.rs",
     "meta/state/src/map/extents.rs",
     "meta/state/src/map/forwarding.rs",
