@@ -8,7 +8,7 @@ use meta::state::features::expiry;
 use placement::{Group, Health, SlotState};
 use proto::{ShardName, StripeIndex};
 
-use crate::checkers::{durability, raft, rebalance, tasks};
+use crate::checkers::{durability, raft, rebalance, recoding, tasks};
 use crate::faults::leap;
 use crate::world::cluster::Cluster;
 use crate::world::excuse::Excuse;
@@ -150,6 +150,7 @@ fn state_amiss(cluster: &Cluster, latest: &oracle::Metadata, worst: Health) -> R
     if worst == Health::Up {
         expiry_amiss(latest)?;
     }
+    recoding::release_amiss(latest).map_err(|error| error.to_string())?;
     garbage_amiss(latest)
 }
 

@@ -16,6 +16,7 @@ mod durability;
 mod durable_replies;
 mod epochs;
 mod fairness;
+mod full_disks;
 mod levels;
 mod lifecycle;
 mod lifetime;
@@ -289,9 +290,9 @@ pub const TABLE: &[Checker] = &[
     ),
     checker(
         outages::NAME,
-        "health names a single lasting fault within 30 s, and the metadata service goes on; full volumes refuse new rows",
+        "health names a single lasting fault within 30 s, and the metadata service goes on; full volumes refuse new rows; a full disk gives a slot away",
         "a daemon that is alive may still be of no use",
-        "checkers/outages.rs",
+        "checkers/outages.rs, checkers/full_disks.rs",
     ),
     checker(
         portal::NAME,

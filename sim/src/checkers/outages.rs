@@ -24,7 +24,11 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// Leaves the fault in place, so this is the last step of a run.
 pub(crate) async fn check(cluster: &Arc<Cluster>) {
     let Some(latest) = oracle::latest(cluster).filter(|_| cluster.findings.is_empty()) else { return };
-    if !cluster.plan.beyond && cluster.world.stream("last step").chance(400_000) {
+    let draws = cluster.world.stream("last step");
+    if !cluster.plan.beyond && cluster.plan.focus.is_about_shards && draws.chance(600_000) {
+        return super::full_disks::check(cluster, &latest).await;
+    }
+    if !cluster.plan.beyond && draws.chance(400_000) {
         return super::drains::check(cluster).await;
     }
     let Some((what, effects, subject)) = draw(cluster, &latest) else { return };

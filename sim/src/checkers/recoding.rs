@@ -2,6 +2,7 @@
 //!
 //! Other checkers cover the rest: the model sees any change of a version, and new extents are read and counted like all others.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use backup::salvage::inventory::{FoundShard, Inventory};
@@ -10,6 +11,7 @@ use backup::salvage::read;
 use bytes::Bytes;
 use env::{KvRead, Order, Priority};
 use meta::state::db::tables;
+use meta::state::map::swaps::all_releases;
 use proto::prost::Message;
 use proto::{ExtentId, ShardName, wire};
 
@@ -57,6 +59,29 @@ fn check_rows(cluster: &Cluster, latest: &Metadata) -> Checked {
             (!row.keeps_old && !cluster.faults.is_calm(), "an old extent was released"),
         ];
         probes.iter().filter(|(holds, _)| *holds).for_each(|(_, probe)| cluster.world.probe(probe));
+    }
+    Ok(())
+}
+
+/// In a whole cluster, an old extent stays only for its time, or for a backup. That also holds after its task was cancelled.
+pub(super) fn release_amiss(latest: &Metadata) -> Checked {
+    let (kv, upkeep) = (&latest.rows.kv, latest.machine.upkeep());
+    let now_ms = latest.machine.retention_time().as_millis();
+    let Some(oldest_backup) = upkeep.backup_places.iter().map(|place| place.oldest_index).min() else {
+        return Ok(());
+    };
+    let mut queue = BTreeMap::new();
+    for (_, value) in kv.scan(tables::SWAPS, &all_releases(), Order::Ascending, usize::MAX)? {
+        let release = wire::ReleaseExtents::decode(value)?;
+        let correction =
+            upkeep.keep_old.iter().find(|row| row.task == release.task && release.batch < row.before_batch);
+        queue.insert(release.batch, correction.map_or(release.due_ms, |row| row.due_ms));
+    }
+    for (key, value) in kv.scan(tables::RECODED, &tables::whole_table(), Order::Ascending, usize::MAX)? {
+        let row = wire::ForwardingRow::decode(value)?;
+        let may_stay =
+            queue.get(&row.batch).is_some_and(|due_ms| now_ms < *due_ms || oldest_backup < row.batch);
+        ensure!(!row.keeps_old || may_stay, "the old extent {:?} is not released", tables::extent_of(&key)?);
     }
     Ok(())
 }

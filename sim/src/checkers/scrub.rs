@@ -70,7 +70,7 @@ pub async fn scrub(cluster: &Arc<Cluster>) {
 async fn finds_wrong_shards(cluster: &Arc<Cluster>, draws: &Stream) -> Result<(), (Kind, String)> {
     let mut wrong_shards = Vec::new();
     for _ in 0..WRONG_SHARDS {
-        wrong_shards.extend(late::put_wrong_shard(cluster, draws).await);
+        wrong_shards.extend(late::put_wrong_shard(cluster, draws, 0).await);
     }
     // One of these objects may have replaced another one, which must not vanish in the middle of the scrub.
     if oracle::latest(cluster).is_some_and(|latest| latest.machine.totals().deleted_versions > 0) {

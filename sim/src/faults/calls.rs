@@ -23,12 +23,19 @@ use crate::world::traps::{Aim, Blow, RETRY_TIME, Strike, Trap};
 const WAITING_MAX: Duration = Duration::from_secs(20);
 /// The most calls that pass before a strike.
 const PASSING_MAX: u64 = 7;
+const PASSING_SHARDS_MAX: u64 = 40;
 /// The time for which a message is held up at most. It outlasts the timeouts of most calls, and the lease of a recoding.
 const HELD_MS_MAX: u64 = 28_000;
 /// The longest time that a message stays held up after the change for which it has waited. The nodes learn of it meanwhile.
 const AFTER_CHANGE_MS_MAX: u64 = 1_500;
 /// A node gives up a request for the map after this time, and asks again.
 const MAP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest time for which a stripe cannot be read. It is enough for its quarantine.
+const STRIPE_MS_MAX: u64 = 10_000;
+/// The longest time for which voters get no question about drops.
+const SILENCE_MS_MAX: u64 = 6_000;
+/// A job of a recoding has only two calls, so traps choose them this much more often than others.
+const JOB_WEIGHT: usize = 3;
 /// The longest delay of a call to a disk.
 const DISK_DELAY_MS_MAX: u64 = 3_000;
 /// The most operations of a process between a call and its death.
@@ -49,8 +56,35 @@ const DISK_AIMS: [(DiskWork, DiskCall); 11] = [
     (DiskWork::Scrub, DiskCall::Read),
 ];
 
-/// A request or an answer is lost, or the answer becomes a failure.
+/// A request or an answer is lost, or the answer becomes a failure. Or a stripe cannot be read, a recoded shard is changed,
+/// or voters cannot be asked.
 pub(super) fn fail(fault: &Fault<'_>) -> Outcome {
+    match fault.draws.below(10) {
+        0 => fail_stripe(fault),
+        1 if fault.cluster.plan.has(FaultClass::Recode) => corrupt_write(fault),
+        2 => silence_voters(fault),
+        _ => fail_call(fault),
+    }
+}
+
+fn fail_stripe(fault: &Fault<'_>) -> Outcome {
+    let Some(aim) = free_aim(fault, &[Aim::Stripe]) else { return Outcome::Nobody };
+    let code = if fault.draws.chance(750_000) { ErrorCode::Internal } else { ErrorCode::DamagedShard };
+    set_trap(fault, aim, Blow::Refuse(code), 0, |fault, _| fault.lasting(200, STRIPE_MS_MAX))
+}
+
+/// A node that drops shards on too few votes is noticed only if the other votes are not even sent.
+fn silence_voters(fault: &Fault<'_>) -> Outcome {
+    let Some(aim) = free_aim(fault, &[Aim::OneVoter, Aim::OtherVoters]) else { return Outcome::Nobody };
+    set_trap(fault, aim, Blow::Lose, 0, |fault, _| fault.lasting(500, SILENCE_MS_MAX))
+}
+
+fn corrupt_write(fault: &Fault<'_>) -> Outcome {
+    let Some(aim) = free_aim(fault, &[Aim::Request(Step::WriteRecoded)]) else { return Outcome::Nobody };
+    set_trap(fault, aim, Blow::Corrupt, 0, |_, _| Duration::ZERO)
+}
+
+fn fail_call(fault: &Fault<'_>) -> Outcome {
     let Some(aim) = free_aim(fault, &network_aims(fault)) else { return Outcome::Nobody };
     // A caller repeats a lost call by itself, so mostly only a failure reaches the work behind it.
     let blow = if matches!(aim, Aim::Answer(_)) && fault.draws.chance(700_000) {
@@ -125,7 +159,8 @@ pub(super) fn die(fault: &Fault<'_>) -> Outcome {
 fn network_aims(fault: &Fault<'_>) -> Vec<Aim> {
     let mut steps = Step::COMMON.to_vec();
     if fault.cluster.plan.has(FaultClass::Recode) {
-        steps.extend(Step::OF_RECODINGS);
+        steps.push(Step::WriteRecoded);
+        steps.extend([Step::Recode; JOB_WEIGHT]);
     }
     let mut aims = Vec::new();
     for step in steps {
@@ -158,7 +193,14 @@ fn set_trap(
     let Fault { number, class, .. } = *fault;
     let cluster = fault.cluster.clone();
     let draws = fault.draws.clone();
-    let trap = Trap { aim, blow, passing: draws.skewed(0, PASSING_MAX), retries };
+    let passing = match aim {
+        // A job reads and writes dozens of shards. If each trap struck one of the first, hardly any job would get through.
+        Aim::Stripe | Aim::Request(Step::WriteRecoded) | Aim::Answer(Step::WriteRecoded) => {
+            draws.below(PASSING_SHARDS_MAX)
+        }
+        _ => draws.skewed(0, PASSING_MAX),
+    };
+    let trap = Trap { aim, blow, passing, retries };
     let strike = cluster.traps.set(number, trap);
     active::begin(&cluster, number, vec![ActiveFault::Trap(number)]);
     fault.cluster.world.spawn("trap", async move {
@@ -185,6 +227,8 @@ fn set_trap(
 fn probe_of(aim: Aim) -> &'static str {
     let step = match aim {
         Aim::Request(step) | Aim::Answer(step) => step,
+        Aim::Stripe => return "a node could not read one stripe of a long extent",
+        Aim::OneVoter | Aim::OtherVoters => return "voters could not be asked about drops",
         Aim::Disk(DiskWork::Repair, _) => return "a fault struck a disk in a repair",
         Aim::Disk(DiskWork::Move, _) => return "a fault struck a disk in a move",
         Aim::Disk(DiskWork::Drop, _) => return "a fault struck a disk in a drop",

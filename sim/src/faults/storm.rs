@@ -22,6 +22,13 @@ use crate::world::oracle;
 /// A maintenance begins this long after the beginning of a lull, when most machines are back.
 const SETTLING: Duration = Duration::from_secs(2);
 
+/// The features that need a cluster which works for some seconds.
+const SLOW_FEATURES: [FaultClass; 4] =
+    [FaultClass::Recode, FaultClass::Prove, FaultClass::Rotation, FaultClass::Greedy];
+/// The longest time for which a storm waits for them, and the interval between two checks.
+const WAIT_MAX: Duration = Duration::from_secs(20);
+const LOOK: Duration = Duration::from_millis(500);
+
 /// A planned fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Planned {
@@ -52,9 +59,16 @@ pub async fn storm(cluster: &Arc<Cluster>, is_skipped: impl Fn(u64) -> bool) {
             planned.sort_by_key(|planned| planned.at);
         }
     }
+    let last_third = (cluster.plan.storm * 2 / 3).max(lull.map_or(Duration::ZERO, |lull| lull.end));
     let faults = async {
+        let mut review = cluster.plan.focus.awaits_features.then_some(last_third);
+        let mut delay = Duration::ZERO;
         for (number, planned) in (1..).zip(planned) {
-            world.sleep_until(began + planned.at).await;
+            if let Some(at) = review.take_if(|at| planned.at >= *at) {
+                world.sleep_until(began + at).await;
+                delay = await_features(cluster).await;
+            }
+            world.sleep_until(began + delay + planned.at).await;
             if is_skipped(number) {
                 continue;
             }
@@ -62,6 +76,7 @@ pub async fn storm(cluster: &Arc<Cluster>, is_skipped: impl Fn(u64) -> bool) {
             let draws = root.fork(&format!("{class} {nth}"));
             inject(&Fault { cluster, number, class, draws });
         }
+        world.sleep_until(began + delay + cluster.plan.storm).await;
     };
     let pause = async {
         if let Some(lull) = lull {
@@ -70,12 +85,25 @@ pub async fn storm(cluster: &Arc<Cluster>, is_skipped: impl Fn(u64) -> bool) {
         }
     };
     tokio::join!(biased; faults, pause);
-    world.sleep_until(began + cluster.plan.storm).await;
+}
+
+/// Holds the faults back while a feature has not got any work done. The remaining ones then meet its results. Returns the delay.
+async fn await_features(cluster: &Cluster) -> Duration {
+    let began = cluster.world.now();
+    let is_behind =
+        |feature: FaultClass| cluster.plan.has(feature) && !cluster.faults.has_worked_during_faults(feature);
+    if SLOW_FEATURES.into_iter().any(is_behind) {
+        begin_lull(cluster, WAIT_MAX);
+    }
+    while SLOW_FEATURES.into_iter().any(is_behind) && cluster.world.now() < began + WAIT_MAX {
+        cluster.world.sleep(LOOK).await;
+    }
+    cluster.world.now() - began
 }
 
 /// Ends the lasting faults, and boots the servers that are off, except those in maintenance.
 fn begin_lull(cluster: &Cluster, length: Duration) {
-    cluster.world.event(None, "lull", &[], || format!("no fault strikes for {length:?}"));
+    cluster.world.event(None, "lull", &[], || format!("no fault strikes for up to {length:?}"));
     active::end_all(cluster);
     let away =
         oracle::latest(cluster).map(|latest| latest.machine.nodes_in_maintenance()).unwrap_or_default();

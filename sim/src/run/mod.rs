@@ -14,6 +14,7 @@
 //!
 //! A run with a lying metadata server has other phases: see `byzantine`. So have the drills in `undo` and `disasters`.
 
+mod about_shards;
 mod attack;
 mod byzantine;
 mod disasters;
@@ -145,6 +146,10 @@ pub fn plan_of(options: &RunOptions) -> Plan {
     wanted.extend(recipe.iter().flat_map(Recipe::classes));
     plan.faults.retain(|class, _| !options.without.contains(class));
     plan.resolve_conflicts(&wanted);
+    if recipe.is_none() && wanted.is_empty() {
+        about_shards::draw(&mut plan);
+        plan.faults.retain(|class, _| !options.without.contains(class));
+    }
     plan.beyond &= ![Ransomware, UndoDrill, Vault, Salvage, Import].iter().any(|feature| plan.has(*feature));
     let draws = Stream::new(plan.seed).fork("features");
     let is_alone = recipe.is_some() || plan.faults.keys().any(|class| class.rewinds());
@@ -191,6 +196,9 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
         Err(error) => return cluster.findings.report_error(world, "founding", &*error),
     };
     let checks = (!plan.focus.is_alone).then(|| (checkers::watch(cluster), checkers::rules::start(cluster)));
+    if let Err(error) = recode::put_stock(cluster).await {
+        return cluster.findings.report_error(world, "founding", &*error);
+    }
     let load = plan.has(FaultClass::Clients).then(|| load::start(cluster));
     let gateway = gateway::start(cluster);
     if plan.has(FaultClass::Greedy) {
@@ -251,7 +259,6 @@ async fn found(
     cluster.found().await?;
     checkers::check_spread(cluster);
     recode::found(cluster).await?;
-    recode::put_stock(cluster).await?;
     if plan.has(FaultClass::Greedy) {
         greedy::found(cluster).await?;
     }
@@ -324,10 +331,12 @@ async fn heal_and_audit(
     checkers::scrub(cluster).await;
     checkers::fairness(cluster).await;
     checkers::lifetime(cluster).await;
-    checkers::status(cluster).await;
-    checkers::refusals(cluster).await;
-    guests.check_access().await;
-    checkers::serve_corrupt_disks(cluster).await;
+    if !cluster.plan.focus.is_about_shards {
+        checkers::status(cluster).await;
+        checkers::refusals(cluster).await;
+        guests.check_access().await;
+        checkers::serve_corrupt_disks(cluster).await;
+    }
     incident::run(cluster).await;
     cluster.world.event(None, "phase", &[5], || "audit".to_owned());
     if let Some(Err(error)) = OptionFuture::from(importer.map(Importer::check_copies)).await {

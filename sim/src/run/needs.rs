@@ -33,6 +33,7 @@ const FAULTS_MIN: Duration = Duration::from_secs(10);
 /// Adapts the plan of an ordinary run to its features.
 pub(super) fn provide(plan: &mut Plan) {
     let draws = Stream::new(plan.seed).fork("needs");
+    plan.focus.awaits_features = true;
     if plan.has(FaultClass::Recode) {
         provide_for_recoding(plan, &draws);
     }

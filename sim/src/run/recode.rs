@@ -13,7 +13,7 @@ use env::KvRead;
 use meta::state::db::tables;
 use proto::wire::change_request::Change;
 use proto::wire::{self, TaskState};
-use simhost::{SimEnv, Stream};
+use simhost::{Death, SimEnv, Stream};
 
 use super::attack::contents::rows;
 use super::options::HEALING_LIMIT;
@@ -23,11 +23,12 @@ use crate::faults;
 use crate::history::Key;
 use crate::load::{self, stock};
 use crate::model::{Checked, GUESTS, message};
+use crate::world::active_fault::DiskAt;
 use crate::world::cluster::{BUCKET, Cluster, MISBEHAVING_BUCKET, PROFILE, TENANT};
 use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle::{self, Metadata};
-use crate::world::verdict::require;
+use crate::world::verdict::{millis, require};
 
 /// The name of the second profile.
 pub(super) const OTHER: &str = "recoded";
@@ -38,6 +39,12 @@ const LOOK_MS_MAX: u64 = 2_000;
 const TURN_PPM: u32 = 300_000;
 /// The most turns of a run. Each one costs a further pass over the data.
 const TURNS_MAX: u32 = 2;
+/// How often a run about shards recodes single buckets, in a million.
+const BUCKETS_PPM: u32 = 500_000;
+/// How long a node stays off after the leader has noticed that, when a last recoding begins.
+const OFF_TIME: Duration = Duration::from_secs(4);
+/// How often the operator replaces the backups of the first place at a look, in a million.
+const BACKUP_PPM: u32 = 500_000;
 /// The largest object of the stock.
 const STOCK_BYTES_MAX: u64 = 1_200_000;
 /// Beyond the promises, operators give a recoding up after this time.
@@ -59,9 +66,10 @@ fn other_k(first: &wire::CreateProfile) -> u32 {
     first.k - u32::from(first.k > 1 && first.local_groups == 0)
 }
 
-/// Puts a replicated object, one with a short stripe, and one that has too many stripes for a single successor.
+/// Puts a replicated object, one with a short stripe, and one that has too many stripes for a single successor. A run about shards
+/// gets further long ones, whose repairs take several runs.
 pub(super) async fn put_stock(cluster: &Cluster) -> Checked {
-    if !cluster.plan.has(FaultClass::Recode) {
+    if !cluster.plan.has(FaultClass::Recode) && !cluster.plan.focus.is_about_shards {
         return Ok(());
     }
     let draws = cluster.world.stream(NAME).fork("stock");
@@ -70,13 +78,21 @@ pub(super) async fn put_stock(cluster: &Cluster) -> Checked {
     let profile = &cluster.plan.profile;
     let stripe_bytes = u64::from(other_k(&cluster.profile()) * profile.shard_bytes);
     let long = stripe_bytes.saturating_mul(stripes_max).saturating_add(draws.between(1, stripe_bytes));
-    let sizes = [draws.between(4_200, 8_000), draws.between(20_000, 60_000), long.min(STOCK_BYTES_MAX)];
+    let mut sizes =
+        vec![draws.between(4_200, 8_000), draws.between(20_000, 60_000), long.min(STOCK_BYTES_MAX)];
+    if cluster.plan.focus.is_about_shards {
+        let stripe_bytes = u64::from(profile.k * profile.shard_bytes);
+        sizes.extend(
+            [3, 5].map(|stripes| (stripes * stripe_bytes - draws.below(stripe_bytes)).min(STOCK_BYTES_MAX)),
+        );
+    }
     let bucket = cluster.operator().await?.tenant(TENANT.parse()?).bucket(BUCKET.parse()?);
     for (number, size) in sizes.into_iter().enumerate() {
         let key = Key { bucket: load::BUCKET, name: format!("stock/{number}").parse()? };
         match stock::put(cluster, &bucket, &key, size).await {
             Err(_) if cluster.plan.room.is_some() => cluster.findings.excuse(Excuse::NoRoom),
-            put => drop(put?),
+            Err(error) => return Err(error.into()),
+            Ok(_) => {}
         }
     }
     Ok(())
@@ -87,11 +103,7 @@ pub(super) async fn during_faults(cluster: &Cluster) {
     if !cluster.plan.has(FaultClass::Recode) {
         return;
     }
-    let Ok(bob) = "operator/bob".parse().map(|name| cluster.world.add_host("second recoder", name).boot())
-    else {
-        return;
-    };
-    let mut operator = Operator { cluster, bob, draws: cluster.world.stream(NAME), turns: 0 };
+    let Some(mut operator) = Operator::new(cluster, "second recoder") else { return };
     loop {
         let is_last = cluster.faults.is_calm();
         if let Err(error) = operator.look().await {
@@ -111,9 +123,21 @@ struct Operator<'a> {
     draws: Stream,
     /// How often the operator has cancelled the tasks.
     turns: u32,
+    /// The operator recodes single buckets, and not the whole profile.
+    names_buckets: bool,
 }
 
-impl Operator<'_> {
+impl<'a> Operator<'a> {
+    /// `machine` is a new name for the machine of the second operator.
+    fn new(cluster: &'a Cluster, machine: &str) -> Option<Self> {
+        let bob = cluster.world.add_host(machine, "operator/bob".parse().ok()?).boot();
+        let draws = cluster.world.stream(NAME);
+        // The guests invent their commits, in groups of the first profile.
+        let names_buckets = cluster.plan.has(FaultClass::Guests)
+            || cluster.plan.focus.is_about_shards && draws.fork("buckets").chance(BUCKETS_PPM);
+        Some(Self { cluster, bob, draws, turns: 0, names_buckets })
+    }
+
     /// Looks at the tasks, and gives the next orders.
     async fn look(&mut self) -> Checked {
         let (cluster, draws) = (self.cluster, &self.draws);
@@ -133,7 +157,12 @@ impl Operator<'_> {
                 self.turns += 1;
             }
         }
-        note_backups(cluster, &admin).await?;
+        // A second place has only new backups, and the first one often lags behind it. The older one counts.
+        let has_place = !oracle::metadata(cluster)?.machine.upkeep().backup_places.is_empty();
+        if !has_place || cluster.faults.is_calm() || draws.chance(BACKUP_PPM) {
+            note_backups(cluster, &admin).await?;
+        }
+        note_second_place(&admin).await?;
         for order in self.next_orders(&oracle::metadata(cluster)?) {
             self.order(&admin, order).await?;
         }
@@ -168,13 +197,13 @@ impl Operator<'_> {
         };
         let [from, to] = if goes_back { [OTHER, PROFILE] } else { [PROFILE, OTHER] };
         let mut orders = Vec::new();
-        // The guests invent their commits, in groups of the first profile.
-        if self.cluster.plan.has(FaultClass::Guests) {
+        if self.names_buckets {
             buckets.retain(|(tenant, _)| !GUESTS.contains(&tenant.as_str()));
+            let other_ppm = if self.cluster.plan.focus.is_about_shards { 500_000 } else { 100_000 };
             for (tenant, row) in buckets {
                 let is_wanted = match row.name.as_str() {
                     MISBEHAVING_BUCKET => wrong_shards::are_stored(&self.cluster.plan),
-                    _ => is_of_clients(&tenant, &row) || row.bytes > 0 && self.draws.chance(100_000),
+                    _ => is_of_clients(&tenant, &row) || row.bytes > 0 && self.draws.chance(other_ppm),
                 };
                 if is_wanted && running.iter().all(|it| it.tenant != tenant || it.bucket != row.name) {
                     orders.push(wire::Recode { tenant, bucket: row.name, ..self.draw_order(to) });
@@ -236,28 +265,25 @@ async fn note_backups(cluster: &Cluster, admin: &Admin<SimEnv>) -> Checked {
         .await?)
 }
 
+/// The cluster takes its present entry for an index that is too high.
+async fn note_second_place(admin: &Admin<SimEnv>) -> Checked {
+    Ok(admin
+        .note_kept_backups(message!(NoteKeptBackups { place: "elsewhere", oldest_index: u64::MAX }))
+        .await?)
+}
+
 /// Waits for the tasks, and gives all buckets their first profile again, which the later checkers expect.
 pub(super) async fn end(cluster: &Cluster) {
     if !cluster.plan.has(FaultClass::Recode) {
         return;
     }
-    let began = cluster.world.now();
     let ended = async {
-        let tasks = cluster
-            .persist(HEALING_LIMIT, PAUSE, async || Checked::Ok(cluster.admin().await?.tasks().await?.tasks))
-            .await?;
-        let ids = BTreeSet::from_iter(tasks.iter().filter(|task| task.is_active()).map(|task| task.id));
-        let limit = cluster.plan.focus.healing_limit.unwrap_or(HEALING_LIMIT);
-        cluster.persist(limit, PAUSE, async || have_ended(cluster, began).await).await?;
-        let latest = oracle::metadata(cluster)?;
-        for task in latest
-            .machine
-            .task_rows()
-            .all()
-            .filter(|task| ids.contains(&task.id) && task.state() == TaskState::Done)
-        {
-            check_done(&latest, task)?;
+        await_tasks(cluster).await?;
+        if cluster.plan.focus.is_about_shards && !cluster.plan.beyond {
+            last_recoding(cluster).await?;
+            await_tasks(cluster).await?;
         }
+        let latest = oracle::metadata(cluster)?;
         let first = latest.machine.map().profile_named(PROFILE).map(|profile| profile.id().0);
         for (tenant, row) in buckets(&latest).iter().filter(|(_, row)| Some(row.profile) != first) {
             cluster
@@ -273,6 +299,58 @@ pub(super) async fn end(cluster: &Cluster) {
     }
 }
 
+/// Waits until no recoding is active, and checks those that were done meanwhile.
+async fn await_tasks(cluster: &Cluster) -> Checked {
+    let began = cluster.world.now();
+    let tasks = cluster
+        .persist(HEALING_LIMIT, PAUSE, async || Checked::Ok(cluster.admin().await?.tasks().await?.tasks))
+        .await?;
+    let ids = BTreeSet::from_iter(tasks.iter().filter(|task| task.is_active()).map(|task| task.id));
+    let limit = cluster.plan.focus.healing_limit.unwrap_or(HEALING_LIMIT);
+    cluster.persist(limit, PAUSE, async || have_ended(cluster, began).await).await?;
+    let latest = oracle::metadata(cluster)?;
+    for task in latest.machine.task_rows().all() {
+        if ids.contains(&task.id) && task.state() == TaskState::Done {
+            check_done(&latest, task)?;
+        }
+    }
+    Ok(())
+}
+
+/// A task ends only an hour after its order, so no fault of the storm meets its end. Here the end meets an absent node, or the
+/// task is cancelled while it keeps old extents.
+async fn last_recoding(cluster: &Cluster) -> Checked {
+    let operator = Operator::new(cluster, "last recoder").ok_or("the operator has no machine")?;
+    let draws = operator.draws.fork("last");
+    let latest = oracle::metadata(cluster)?;
+    let Some(extent) = draws.pick(&latest.committed()).cloned() else { return Ok(()) };
+    let is_cancelled = draws.chance(400_000);
+    let disk = draws.pick(&extent.group.slots).and_then(|slot| DiskAt::of(cluster, &latest, slot.disk));
+    let node =
+        cluster.nodes().into_iter().find(|node| disk.as_ref().is_some_and(|disk| disk.node == node.id));
+    if let Some(node) = node.filter(|_| !is_cancelled) {
+        let noticed = cluster.plan.tunables.suspect_after + cluster.plan.tunables.node_heartbeat;
+        node.process.kill(Death::Process, noticed + OFF_TIME);
+        cluster.world.sleep(noticed).await;
+        cluster.world.probe("a recoding began its last pass while a node was off");
+    }
+    let admin = cluster.admin().await?;
+    for order in operator.next_orders(&latest) {
+        // An order may fail as during the faults, since the network has its usual errors.
+        operator.order(&admin, wire::Recode { keep_ms: millis(PAUSE), ..order }).await.ok();
+    }
+    cluster.world.sleep(PAUSE).await;
+    if is_cancelled {
+        let active = recodings(&oracle::metadata(cluster)?);
+        if cancel(&admin, &active).await.is_ok() && active.iter().any(|task| task.bytes_done > 0) {
+            cluster.world.probe("a recoding was cancelled for good");
+        }
+    } else {
+        faults::leap(cluster);
+    }
+    Ok(())
+}
+
 /// A task may wait only for a reason that is true. Operators cancel it then.
 async fn have_ended(cluster: &Cluster, began: Duration) -> Checked {
     let admin = cluster.admin().await?;
@@ -280,6 +358,7 @@ async fn have_ended(cluster: &Cluster, began: Duration) -> Checked {
     let latest = oracle::metadata(cluster)?;
     if latest.machine.level() >= proto::Level::RECODING {
         note_backups(cluster, &admin).await?;
+        note_second_place(&admin).await?;
     }
     let Some(task) = recodings(&latest).pop() else { return Ok(()) };
     let reason = listed.paces.iter().find(|pace| pace.id == task.id).map_or("", |pace| &pace.stuck);

@@ -32,7 +32,9 @@ use crate::world::process::lock;
 use crate::world::verdict::{SHARDS, require};
 
 /// The objects that are put at once when the storm begins, and so before the first recoding.
-const FIRST_OBJECTS: usize = 2;
+const FIRST_OBJECTS: usize = 3;
+/// Up to this number of data shards, an object may have several stripes. Wider ones would take too long.
+const NARROW_K_MAX: u32 = 4;
 /// The pause between two rounds, in milliseconds.
 const PAUSE_MS: (u64, u64) = (2_000, 6_000);
 /// The interval at which the end of the faults is noticed.
@@ -69,7 +71,8 @@ async fn store(cluster: &Cluster, stored: &mut Vec<WrongShard>) {
     let mut objects = FIRST_OBJECTS;
     loop {
         for _ in 0..objects {
-            stored.extend(late::put_wrong_shard(cluster, &draws).await.filter(|it| it.is_told));
+            let full_stripes = if cluster.plan.profile.k <= NARROW_K_MAX { draws.index(3) } else { 0 };
+            stored.extend(late::put_wrong_shard(cluster, &draws, full_stripes).await.filter(|it| it.is_told));
         }
         objects = 1;
         cluster.world.sleep(Duration::from_millis(draws.between(PAUSE_MS.0, PAUSE_MS.1))).await;
@@ -135,9 +138,7 @@ fn check_successors(cluster: &Cluster, latest: &Metadata, disks: &Disks, stored:
         if successors == object.extents {
             continue;
         }
-        // These objects fit into one stripe of each code.
-        let [new] = &successors[..] else { continue };
-        if let Some(checksum) = checksum_of_stripe(latest, disks, new)? {
+        if let Some(checksum) = checksum_of(latest, disks, &successors)? {
             require!(checksum == object.crc32c, "a recoding has taken over the wrong shard {}", wrong.shard);
             cluster.world.probe("an extent was recoded after its wrong shard was repaired");
         }
@@ -145,22 +146,27 @@ fn check_successors(cluster: &Cluster, latest: &Metadata, disks: &Disks, stored:
     Ok(())
 }
 
-/// The checksum of the bytes in the data shards of an extent with one stripe. `None` if one of these shards is on no disk.
-fn checksum_of_stripe(latest: &Metadata, disks: &Disks, extent: &wire::ExtentRef) -> Checked<Option<u32>> {
-    let (group, id) = (GroupId(extent.group), ExtentId::from_wire(&extent.id)?);
-    let length = usize::try_from(extent.length)?;
+/// The checksum of the bytes in the data shards of these extents. `None` if one of these shards is on no disk.
+fn checksum_of(latest: &Metadata, disks: &Disks, extents: &[wire::ExtentRef]) -> Checked<Option<u32>> {
     let map = latest.machine.map();
-    let profile = map.groups().get(&group).and_then(|group| map.profiles().get(&group.profile));
-    let mut bytes = Vec::new();
-    for slot in (0..).map(SlotIndex).take(profile.ok_or("a successor has no profile")?.k()) {
-        let Some(shard) = copies(disks, &shard_name(group, id, StripeIndex(0), slot)).pop() else {
-            return Ok(None);
-        };
-        bytes.extend_from_slice(&shard);
-    }
-    bytes.truncate(length);
     let mut checksum = codec::Crc32c::new();
-    checksum.update(&bytes);
+    for extent in extents {
+        let (group, id) = (GroupId(extent.group), ExtentId::from_wire(&extent.id)?);
+        let profile = map.groups().get(&group).and_then(|group| map.profiles().get(&group.profile));
+        let profile = profile.ok_or("a successor has no profile")?;
+        let starts = (0..extent.length).step_by(usize::try_from(profile.stripe_bytes())?);
+        for (stripe, start) in (0..).map(StripeIndex).zip(starts) {
+            let mut bytes = Vec::new();
+            for slot in (0..).map(SlotIndex).take(profile.k()) {
+                let Some(shard) = copies(disks, &shard_name(group, id, stripe, slot)).pop() else {
+                    return Ok(None);
+                };
+                bytes.extend_from_slice(&shard);
+            }
+            bytes.truncate(usize::try_from(extent.length - start)?);
+            checksum.update(&bytes);
+        }
+    }
     Ok(Some(checksum.finish()))
 }
 

@@ -13,8 +13,12 @@ pub struct Focus {
     pub(crate) first_level: Option<Level>,
     /// An attack or a vault runs alone on a small cluster, with only its own checkers.
     pub(crate) is_alone: bool,
+    /// The run spends its time on moves, repairs, recodings and drops.
+    pub(crate) is_about_shards: bool,
     /// The part of the storm in which no fault strikes, counted from its beginning.
     pub(crate) lull: Option<Range<Duration>>,
+    /// The storm pauses before its last third, while a feature has not got any work done.
+    pub(crate) awaits_features: bool,
     /// The run ends with its storm.
     pub(crate) ends_with_storm: bool,
     /// A shorter time limit for healing.

@@ -608,7 +608,7 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
         let share = if class.is_by_operator() { share.max(OPERATOR_SHARE_PPM) } else { share };
         let share = match class {
             FaultClass::UndoDrill => 60_000,
-            FaultClass::LyingMeta => 100_000,
+            FaultClass::LyingMeta => 150_000,
             FaultClass::Ransomware | FaultClass::Greedy => 350_000,
             FaultClass::AllClocksJump | FaultClass::MetaRestore => 200_000,
             FaultClass::Vault => 180_000,
@@ -616,6 +616,7 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
             FaultClass::Gateway | FaultClass::Prove => 500_000,
             FaultClass::Rotation if faults.contains_key(&FaultClass::Vault) => 700_000,
             FaultClass::Rotation | FaultClass::BreakSnapshots | FaultClass::StrikeMove => 400_000,
+            FaultClass::Recode if faults.contains_key(&FaultClass::LyingMeta) => 600_000,
             FaultClass::Salvage | FaultClass::Import | FaultClass::Portal | FaultClass::Recode => 300_000,
             FaultClass::Guests | FaultClass::Reports => 800_000,
             FaultClass::Clients => 1_000_000,

@@ -301,6 +301,18 @@ pub const ALL: &[(&str, &str)] = &[
         "the answers of the voters had to be matched with their extents",
     ),
     ("a job recoded several extents", "a job could end between two swaps"),
+    (
+        "a node could not read one stripe of a long extent",
+        "the other stripes of a repair, a move or a recoding went on",
+    ),
+    ("the hints of a recoding were compared", "a salvage needs them to put the successors together"),
+    ("a recoding was cancelled for good", "its old extents still had to be released"),
+    (
+        "a recoding began its last pass while a node was off",
+        "it must not end while it has passed extents over",
+    ),
+    ("a full disk gave a slot away", "it had no room for a move or a repair"),
+    ("voters could not be asked about drops", "the nodes had to keep the shards for which they lacked votes"),
     ("a grant was judged", "against the map of the server that gave it"),
     ("a write became a step of the model", "the first shard of an extent in a slot of a disk"),
     ("a commit was judged", "by the guards of the model"),

@@ -73,6 +73,8 @@ type Rows = (Row, Option<Bytes>);
 struct Life {
     /// The acknowledged shards, each with its disk.
     written: BTreeSet<(u32, SlotIndex, StripeIndex)>,
+    /// The hint that the writer has sent with each stripe.
+    hints: BTreeMap<StripeIndex, Bytes>,
     /// A voter that lags may answer from any of these. The time before the commit is not among them: its lease had not ended.
     past: Vec<Rows>,
     /// The number of stripes, from the commit on.
@@ -87,8 +89,9 @@ pub(super) struct Extents(BTreeMap<ExtentKey, Life>);
 
 impl Extents {
     /// Records an acknowledged shard. Returns whether it is the extent's first one in this slot of the disk.
-    pub(super) fn note_write(&mut self, disk: u32, shard: ShardName) -> bool {
-        let written = &mut self.0.entry(ExtentKey::of(shard)).or_default().written;
+    pub(super) fn note_write(&mut self, disk: u32, shard: ShardName, hint: &Bytes) -> bool {
+        let Life { written, hints, .. } = self.0.entry(ExtentKey::of(shard)).or_default();
+        hints.insert(shard.stripe, hint.clone());
         let of_slot = (disk, shard.slot, StripeIndex(0))..=(disk, shard.slot, StripeIndex(u32::MAX));
         let is_first = written.range(of_slot).next().is_none();
         written.insert((disk, shard.slot, shard.stripe));
@@ -114,6 +117,11 @@ impl Extents {
     /// Whether the judge has seen the extent written or stored. Others may have been freed during the founding, before it began.
     pub(super) fn is_followed(&self, key: ExtentKey) -> bool {
         self.0.get(&key).is_some_and(|life| life.stripes.is_some() || !life.written.is_empty())
+    }
+
+    /// The hint of a stripe. `None` unless only honest writers were seen.
+    pub(super) fn hint(&self, key: ExtentKey, stripe: StripeIndex) -> Option<&Bytes> {
+        self.0.get(&key).filter(|life| !life.is_distrusted)?.hints.get(&stripe)
     }
 
     /// The number of stripes of an extent that is or was stored.

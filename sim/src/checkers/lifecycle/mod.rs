@@ -7,6 +7,7 @@
 //! | source | steps | module |
 //! | --- | --- | --- |
 //! | the committed log, when the first server applies an entry | commits, swaps, releases | [`commits`], [`recodings`] |
+//! | the same | the hints of new and of repaired shards | [`hints`] |
 //! | the same | moves, and reports that take effect | [`slots`] |
 //! | the network | answers of voters, grants, and the drops that the leader orders | [`votes`], [`offers`] |
 //! | the network, and the indexes of the disks | reports of repairs, and each shard that a node deletes | [`repairs`], [`drops`] |
@@ -17,6 +18,7 @@
 mod commits;
 mod drops;
 mod extents;
+mod hints;
 mod history;
 mod index;
 mod log;
@@ -230,7 +232,7 @@ impl Judge {
                 let shard =
                     write.shard.clone().ok_or("a write without a shard is acknowledged")?.try_into()?;
                 self.drops.note_write(write.disk, shard, asked.tick);
-                if self.extents.note_write(write.disk, shard) {
+                if self.extents.note_write(write.disk, shard, &write.hint) {
                     let step = Step::Write { slot: shard.slot, disk: write.disk, epoch: write.epoch };
                     self.history.record(cluster, ExtentKey::of(shard), step, Ok(()));
                 }

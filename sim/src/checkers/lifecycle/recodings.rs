@@ -39,10 +39,16 @@ impl Judge {
                 swap.new == forwarding.new && swap.old.iter().any(|old| change.key.is(old.group, &old.id))
             });
             for new in &forwarding.new {
+                let is_corrupted = cluster.traps.has_corrupted(ExtentKey::of_wire(new.group, &new.id)?.id);
                 let judged = self
                     .judge_swap(effect, &statement, change.key, new)?
                     .and_then(|()| Ok(self.rules.count_signers(signing_nodes(signed))?))
                     .and(manual("a swap is the one that the nodes have signed", is_signed))
+                    .and(manual(
+                        "the second node signs only successors whose shards are right",
+                        !is_corrupted,
+                    ))
+                    .and(self.judge_new_hints(cluster, change.key, &forwarding.new)?)
                     .and(manual("only a running task swaps extents", is_running));
                 let step = Step::Swap { new: ExtentKey::of_wire(new.group, &new.id)? };
                 self.history.record(cluster, change.key, step, judged);

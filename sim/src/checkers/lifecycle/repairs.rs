@@ -75,10 +75,11 @@ impl Judge {
             let mut judged = Ok(());
             let mut subject = key;
             for (extent, row) in self.work_of(key, slot, place)? {
-                if let Err(refusal) =
-                    self.rules.finish_repair(self.lacks_shards(&indexed, extent, &row, slot)?)
-                {
-                    (subject, judged) = (extent, Err(Breach::from(refusal)));
+                let verdict = self.rules.finish_repair(self.lacks_shards(&indexed, extent, &row, slot)?);
+                let found = verdict.map_err(Breach::from).and(self.judge_repaired_hints(&indexed, extent)?);
+                if found.is_err() {
+                    subject = extent;
+                    judged = found;
                 }
             }
             self.history.record(cluster, subject, Step::Repair { slot, disk }, judged);

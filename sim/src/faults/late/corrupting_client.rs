@@ -37,12 +37,16 @@ impl WrongShard {
     }
 }
 
-/// Puts an object with such a shard. `None` if the put failed.
-pub(crate) async fn put_wrong_shard(cluster: &Cluster, draws: &Stream) -> Option<WrongShard> {
-    let mut put = open(cluster, draws).await?;
+/// Puts an object with such a shard in its last stripe, behind this many `full_stripes`. `None` if the put failed.
+pub(crate) async fn put_wrong_shard(
+    cluster: &Cluster,
+    draws: &Stream,
+    full_stripes: usize,
+) -> Option<WrongShard> {
+    let mut put = open(cluster, draws, full_stripes).await?;
     let slot = draws.index(put.shards.len());
     let (group, extent) = (GroupId(put.placement.group), put.extent);
-    let shard = shard_name(group, extent, StripeIndex(0), SlotIndex(u8::try_from(slot).ok()?));
+    let shard = shard_name(group, extent, put.stripe, SlotIndex(u8::try_from(slot).ok()?));
     let mut bytes = put.shards.get(slot)?.to_vec();
     let at = draws.index(bytes.len());
     *bytes.get_mut(at)? ^= 1 << draws.below(8);

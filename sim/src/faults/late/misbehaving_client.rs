@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use codec::{Codec, Geometry, StripeDigests, block_checksums};
+use codec::{Codec, Crc32c, Geometry, StripeDigests, block_checksums};
 use futures_util::future::join_all;
 use proto::hint::with_digests;
 use proto::limits::{BLOCK_BYTES, HINT_BYTES_MAX, INLINE_BYTES_MAX};
@@ -57,6 +57,8 @@ pub(super) struct Put<'a> {
     granted: Timestamp,
     pub(super) placement: wire::Placement,
     pub(super) extent: ExtentId,
+    /// The last stripe, and its shards. The earlier stripes are written.
+    pub(super) stripe: StripeIndex,
     pub(super) shards: Vec<Bytes>,
     /// The expected digests of the shards.
     pub(super) digests: StripeDigests,
@@ -68,13 +70,14 @@ pub(super) struct Put<'a> {
 
 /// Puts an object. `None` if the put failed.
 async fn put(cluster: &Cluster, draws: &Stream) -> Option<()> {
-    let put = open(cluster, draws).await?;
+    let put = open(cluster, draws, 0).await?;
     let spared = put.spared();
     let missing = put.write(spared).await;
     if draws.chance(ASTRAY_PPM) {
         put.write_astray().await;
         put.write_wrongly().await;
         put.write_twice().await;
+        put.write_behind_end().await;
     }
     if draws.chance(TOO_FEW_PPM) {
         let _ = put.commit(put.too_much(missing)?).await;
@@ -90,37 +93,67 @@ async fn put(cluster: &Cluster, draws: &Stream) -> Option<()> {
     Some(())
 }
 
-pub(super) async fn open<'a>(cluster: &'a Cluster, draws: &'a Stream) -> Option<Put<'a>> {
+/// Begins a put, and writes this many `full_stripes` before its last one.
+pub(super) async fn open<'a>(
+    cluster: &'a Cluster,
+    draws: &'a Stream,
+    full_stripes: usize,
+) -> Option<Put<'a>> {
     let zombie = Zombie::of_tenant(cluster);
     let inline = u64::try_from(INLINE_BYTES_MAX).ok()?;
-    // The object fits into one block, so that the block's checksum is also that of the object.
     let length = draws.skewed(inline + 1, u64::try_from(BLOCK_BYTES).ok()?);
     let call = wire::OpenPut {
         tenant: TENANT.to_owned(),
         bucket: MISBEHAVING_BUCKET.to_owned(),
-        bytes_hint: length,
+        bytes_hint: length + u64::try_from(full_stripes * BLOCK_BYTES).ok()?,
         ..Default::default()
     };
     let Reply::OpenPut(reply) = zombie.ask_meta(cluster, Call::OpenPut(call)).await.ok()?.result else {
         return None;
     };
-    let is_small = length <= u64::from(reply.small_bytes_max) && !reply.small_groups.is_empty();
+    let is_small =
+        full_stripes == 0 && length <= u64::from(reply.small_bytes_max) && !reply.small_groups.is_empty();
     let offered = if is_small { reply.small_groups } else { reply.groups };
     let moved: Vec<_> = offered.iter().filter(|placement| has_moved(placement)).cloned().collect();
     let placement = draws.pick(if moved.is_empty() { &offered } else { &moved })?.clone();
     let geometry = Geometry::of_placement(&placement).ok()?;
-    let mut bytes = vec![0; usize::try_from(length).ok()?];
+    let last_bytes = usize::try_from(length).ok()?.min(geometry.stripe_bytes());
+    let mut bytes = vec![0; full_stripes * geometry.stripe_bytes() + last_bytes];
     draws.fill(&mut bytes);
-    bytes.truncate(geometry.stripe_bytes());
-    let crc32c = *block_checksums(&bytes).first()?;
-    let length = u64::try_from(bytes.len()).ok()?;
-    let (codec, bytes) = (Codec::new(geometry), Bytes::from(bytes));
-    let digests = StripeDigests::of(&codec, &bytes).ok()?;
-    let shards = codec.encode(bytes).ok()?.into_shards();
-    let is_told = draws.chance(TELLS_PPM);
+    let mut checksum = Crc32c::new();
+    checksum.update(&bytes);
+    let mut stripes = bytes.chunks(geometry.stripe_bytes());
+    let codec = Codec::new(geometry);
+    let (shards, digests) = encode(&codec, stripes.next()?)?;
     let granted = Timestamp::from_millis(reply.granted_ms);
-    let extent = ExtentId::new(granted, draws.u128());
-    Some(Put { cluster, draws, zombie, granted, placement, extent, shards, digests, is_told, length, crc32c })
+    let mut put = Put {
+        cluster,
+        draws,
+        zombie,
+        granted,
+        placement,
+        extent: ExtentId::new(granted, draws.u128()),
+        stripe: StripeIndex(0),
+        shards,
+        digests,
+        is_told: draws.chance(TELLS_PPM),
+        length: u64::try_from(bytes.len()).ok()?,
+        crc32c: checksum.finish(),
+    };
+    for stripe in stripes {
+        if put.write(None).await != 0 {
+            return None;
+        }
+        put.stripe.0 += 1;
+        (put.shards, put.digests) = encode(&codec, stripe)?;
+    }
+    Some(put)
+}
+
+fn encode(codec: &Codec, stripe: &[u8]) -> Option<(Vec<Bytes>, StripeDigests)> {
+    let stripe = Bytes::copy_from_slice(stripe);
+    let digests = StripeDigests::of(codec, &stripe).ok()?;
+    Some((codec.encode(stripe).ok()?.into_shards(), digests))
 }
 
 fn has_moved(placement: &wire::Placement) -> bool {
@@ -163,7 +196,7 @@ impl Put<'_> {
         let name = oracle::shard_name(
             GroupId(self.placement.group),
             self.extent,
-            StripeIndex(0),
+            self.stripe,
             SlotIndex(u8::try_from(slot).ok()?),
         );
         let call = wire::WriteShard {
@@ -230,6 +263,14 @@ impl Put<'_> {
             let text = format!("node {node} replaced a shard by another one of the same name");
             self.cluster.findings.report(&self.cluster.world, Kind::Correctness, REFUSALS, text);
         }
+    }
+
+    /// Writes a shard of a stripe that the extent will not have. Its node has to drop that one, and keep the others.
+    async fn write_behind_end(&self) {
+        let Some((node, mut call, payload)) = self.right_write(0, 0) else { return };
+        let Some(shard) = &mut call.shard else { return };
+        shard.stripe += 1;
+        self.zombie.ask_node(self.cluster, node, Call::WriteShard(call), vec![payload]).await;
     }
 
     /// Writes the shard of one slot to the disk of another.

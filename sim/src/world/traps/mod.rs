@@ -4,6 +4,7 @@
 //! a duration fails the first call, so that the later ones are never made. A trap waits for one call of a chosen [`step`], and
 //! strikes only that. It sees the messages behind the tap, so the checkers still learn what a server has sent.
 
+mod corruption;
 mod full_pages;
 pub(crate) mod step;
 
@@ -14,7 +15,7 @@ use std::time::Duration;
 use env::Priority;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
-use proto::{ErrorCode, Failure, GroupId, frame, wire};
+use proto::{ErrorCode, ExtentId, Failure, GroupId, frame, wire};
 use simhost::disk::{DiskCall, Mishap};
 use simhost::net::{Direction, Sent, Tap, Verdict};
 use simhost::{HostId, World};
@@ -23,7 +24,8 @@ use tokio::sync::oneshot;
 use crate::world::cluster::Cluster;
 use crate::world::process::lock;
 use crate::world::traffic::parse;
-use step::{Activity, DiskWork, Step};
+use corruption::Corruption;
+use step::{Activity, DiskWork, Run, Step};
 
 /// A node counts as busy with its work for this long after a call that shows it.
 const ACTIVITY_TIME: Duration = Duration::from_millis(200);
@@ -37,6 +39,12 @@ pub(crate) enum Aim {
     /// The answer to a request that has had its effect.
     Answer(Step),
     Disk(DiskWork, DiskCall),
+    /// The answers to one node's reads of one stripe of a long extent, from all disks. Without that, another disk would step in.
+    Stripe,
+    /// The questions about drops that any node sends to one server.
+    OneVoter,
+    /// Those to all servers but one.
+    OtherVoters,
 }
 
 /// The effect of a trap on its call.
@@ -50,6 +58,8 @@ pub(crate) enum Blow {
     Hold,
     /// The answer becomes a failure with this code.
     Refuse(ErrorCode),
+    /// A written shard gets a wrong byte, and checksums that fit it.
+    Corrupt,
     Disk(Mishap),
 }
 
@@ -72,6 +82,8 @@ pub(crate) struct Strike {
     /// The machine that answers it. For a disk, that is the caller.
     pub(crate) server: HostId,
     pub(crate) group: Option<GroupId>,
+    /// The stripes that the call reads.
+    run: Option<Run>,
 }
 
 /// The traps of a cluster.
@@ -89,11 +101,12 @@ struct State {
     /// The requests of background work that have no answer yet, by connection and stream.
     asked: BTreeMap<(u64, u64), (Call, Option<Step>)>,
     active_until: BTreeMap<(HostId, Activity), Duration>,
+    corruption: Corruption,
 }
 
 enum Stage {
     Waiting(oneshot::Sender<Strike>),
-    Struck { caller: HostId, at: Duration },
+    Struck { first: Strike, at: Duration },
 }
 
 impl Traps {
@@ -123,6 +136,11 @@ impl Traps {
             .any(|(trap, stage)| trap.aim == aim && matches!(stage, Stage::Waiting(_)))
     }
 
+    /// Whether a node has stored a shard of this extent that a trap has changed.
+    pub(crate) fn has_corrupted(&self, extent: ExtentId) -> bool {
+        lock(&self.0).corruption.has_reached(extent)
+    }
+
     /// Sets the trap of a fault. The receiver gets its strike, or an error if the trap is removed before.
     pub(crate) fn set(&self, number: u64, trap: Trap) -> oneshot::Receiver<Strike> {
         let (report, strike) = oneshot::channel();
@@ -147,18 +165,28 @@ impl State {
     fn spring(&mut self, now: Duration, aim: Aim, call: Strike) -> Option<(u64, Blow)> {
         for (number, (trap, stage)) in self.traps.iter_mut().filter(|(_, (trap, _))| trap.aim == aim) {
             match *stage {
+                Stage::Waiting(_) if aim == Aim::Stripe && !call.run.is_some_and(Run::is_of_long_extent) => {}
                 Stage::Waiting(_) if trap.passing > 0 => trap.passing -= 1,
                 Stage::Waiting(_) => {
-                    let struck = Stage::Struck { caller: call.caller, at: now };
+                    let struck = Stage::Struck { first: call, at: now };
                     if let Stage::Waiting(report) = std::mem::replace(stage, struck) {
                         // Nobody listens once the run has ended.
                         let _ = report.send(call);
                     }
                     return Some((*number, trap.blow));
                 }
-                Stage::Struck { caller, at }
-                    if trap.retries > 0 && caller == call.caller && now < at + RETRY_TIME =>
-                {
+                Stage::Struck { first, .. } if matches!(aim, Aim::OneVoter | Aim::OtherVoters) => {
+                    if (first.server == call.server) == (aim == Aim::OneVoter) {
+                        return Some((*number, trap.blow));
+                    }
+                }
+                Stage::Struck { first, .. } if first.caller != call.caller => {}
+                Stage::Struck { first, .. } if aim == Aim::Stripe => {
+                    if call.run.zip(first.run).is_some_and(|(run, struck)| run.has_first_stripe_of(struck)) {
+                        return Some((*number, trap.blow));
+                    }
+                }
+                Stage::Struck { at, .. } if trap.retries > 0 && now < at + RETRY_TIME => {
                     trap.retries -= 1;
                     return Some((*number, trap.blow));
                 }
@@ -200,15 +228,21 @@ impl State {
             return None;
         }
         let step = Step::of_request(&call, |activity| self.does(now, sent.from, activity))?;
-        let strike = Strike { caller: sent.from, server: sent.to, group: step::group_of(&call, None) };
+        let strike =
+            Strike { caller: sent.from, server: sent.to, group: step::group_of(&call, None), run: None };
         self.asked.insert(stream, (call, Some(step)));
-        let (number, blow) = self.spring(now, Aim::Request(step), strike)?;
+        let aims = match step {
+            Step::ConfirmDrops => &[Aim::OneVoter, Aim::OtherVoters, Aim::Request(step)][..],
+            _ => &[Aim::Request(step)],
+        };
+        let (number, blow) = aims.iter().find_map(|aim| self.spring(now, *aim, strike))?;
         self.verdict(number, blow, sent)
     }
 
     fn answer(&mut self, world: &World, sent: Sent<'_>) -> Option<Verdict> {
         let (call, step) = self.asked.remove(&(sent.connection, sent.stream))?;
         let reply = parse::<wire::Response>(sent.bytes)?.result?;
+        self.corruption.note_answer(sent, &reply);
         let step = match &reply {
             Reply::Failure(_) => return None,
             Reply::TakeWork(work) => Step::of_work(work)?,
@@ -218,9 +252,10 @@ impl State {
             world.probe(probe);
         }
         self.note_activity(world.now(), sent.to, step, &reply);
-        let strike =
-            Strike { caller: sent.to, server: sent.from, group: step::group_of(&call, Some(&reply)) };
-        let (number, blow) = self.spring(world.now(), Aim::Answer(step), strike)?;
+        let group = step::group_of(&call, Some(&reply));
+        let strike = Strike { caller: sent.to, server: sent.from, group, run: Run::of(&call) };
+        let struck = self.spring(world.now(), Aim::Stripe, strike);
+        let (number, blow) = struck.or_else(|| self.spring(world.now(), Aim::Answer(step), strike))?;
         self.verdict(number, blow, sent)
     }
 
@@ -236,6 +271,7 @@ impl State {
                 response.result = Some(Reply::Failure(Failure::new(code, "a simulated failure").to_wire()));
                 frame::encode(&response).ok().map(Verdict::Replace)
             }
+            Blow::Corrupt => self.corruption.header(sent).map(Verdict::Replace),
             Blow::Nothing | Blow::Disk(_) => None,
         }
     }
@@ -253,7 +289,11 @@ impl Watcher {
         let traps = self.traps.upgrade()?;
         let mut state = lock(&traps.0);
         let work = DiskWork::of(call, priority, state.does(now, host, Activity::Drops))?;
-        match state.spring(now, Aim::Disk(work, call), Strike { caller: host, server: host, group: None })? {
+        match state.spring(
+            now,
+            Aim::Disk(work, call),
+            Strike { caller: host, server: host, group: None, run: None },
+        )? {
             (_, Blow::Disk(mishap)) => Some(mishap),
             _ => None,
         }
@@ -262,12 +302,12 @@ impl Watcher {
 
 impl Tap for Watcher {
     fn message(&self, sent: Sent<'_>) -> Verdict {
-        // Later writes are payload, which shares the fate of its header.
-        if sent.index > 0 {
-            return Verdict::Pass;
-        }
         let Some(traps) = self.traps.upgrade() else { return Verdict::Pass };
         let mut state = lock(&traps.0);
+        // Later writes are payload, which shares the fate of its header.
+        if sent.index > 0 {
+            return state.corruption.payload(sent).map_or(Verdict::Pass, Verdict::Replace);
+        }
         let verdict =
             if sent.opener { state.request(self.world.now(), sent) } else { state.answer(&self.world, sent) };
         verdict.unwrap_or(Verdict::Pass)
@@ -285,7 +325,7 @@ mod tests {
         let traps = Traps::default();
         let mut strike = traps.set(7, Trap { aim, blow: Blow::Lose, passing: 1, retries: 2 });
         let is_struck = |at: Duration, aim, caller| {
-            let call = Strike { caller: HostId(caller), server: HostId(9), group: None };
+            let call = Strike { caller: HostId(caller), server: HostId(9), group: None, run: None };
             lock(&traps.0).spring(at, aim, call) == Some((7, Blow::Lose))
         };
         let start = Duration::ZERO;

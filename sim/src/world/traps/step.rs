@@ -3,7 +3,7 @@
 use env::Priority;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
-use proto::{GroupId, wire};
+use proto::{ExtentId, GroupId, wire};
 use simhost::disk::DiskCall;
 
 /// A kind of call that a repair, a move, a recoding, a drop or a scrub makes over the network.
@@ -69,8 +69,6 @@ impl Step {
         Self::Placement,
         Self::ListShards,
     ];
-    /// The steps that only a recoding has.
-    pub(crate) const OF_RECODINGS: [Self; 2] = [Self::Recode, Self::WriteRecoded];
 
     /// The step of a request between servers. `caller_does` tells the activities of its sender.
     pub(super) fn of_request(call: &Call, caller_does: impl Fn(Activity) -> bool) -> Option<Self> {
@@ -136,6 +134,31 @@ impl DiskWork {
             Priority::Client if is_dropping && call != DiskCall::Read => Some(Self::Drop),
             Priority::Client => None,
         }
+    }
+}
+
+/// The stripes that one node reads from another with one call.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Run {
+    extent: ExtentId,
+    first: u32,
+    last: u32,
+}
+
+impl Run {
+    pub(super) fn of(call: &Call) -> Option<Self> {
+        let Call::ReadShard(read) = call else { return None };
+        let shard = read.shard.as_ref().filter(|_| !read.digest)?;
+        let extent = ExtentId::from_wire(&shard.extent).ok()?;
+        Some(Self { extent, first: shard.stripe, last: shard.stripe.saturating_add(read.following) })
+    }
+
+    pub(super) fn is_of_long_extent(self) -> bool {
+        self.last > 0
+    }
+
+    pub(super) fn has_first_stripe_of(self, other: Self) -> bool {
+        self.extent == other.extent && (self.first..=self.last).contains(&other.first)
     }
 }
 
