@@ -5,6 +5,7 @@ use std::time::Duration;
 use env::Monotonic;
 use proto::limits::{DAY_MS, HOUR_MS};
 
+use super::restores::exactly;
 use super::*;
 use crate::features::expiry::Search;
 
@@ -155,6 +156,26 @@ fn no_program_declares_a_routine() {
         assert_eq!(cluster.declare(sender, routine), Some(ErrorCode::Forbidden), "{sender}");
     }
     assert_eq!(cluster.state.bucket("t", "b").unwrap().routine, None);
+}
+
+/// A restore of the whole tenant has brought the intruder's rule back, under the id of the rule that he had replaced.
+#[test]
+fn a_rule_of_the_authors_keeps_no_id_from_an_honest_one() {
+    let mut cluster = Cluster::with_authors();
+    let rule = |days: u64| message!(ExpiryRule, id: "old", after_ms: days * DAY_MS);
+    let rules =
+        |rules: Vec<wire::ExpiryRule>| message!(SetBucket, expiry: message!(ExpiryRules, rules: rules));
+    assert_eq!(cluster.set_as("NIGHTLY", rules(vec![rule(90)])), None);
+    let before_attack = exactly(cluster.now_ms);
+    assert_eq!(cluster.set_as("THIEF", rules(vec![rule(1)])), None);
+    let with_his_rule = exactly(cluster.now_ms);
+    assert_eq!(cluster.set_as("THIEF", rules(vec![])), None);
+    cluster.restore_as(&with_his_rule, 0);
+    assert_eq!(cluster.view()[0].0.expiry, [rule(1)]);
+
+    let authors = vec![message!(Actor, access_key: "THIEF")];
+    cluster.restore_as(&wire::Restore { authors, ..before_attack }, 0);
+    assert_eq!(cluster.view()[0].0.expiry, [rule(90)]);
 }
 
 /// The losses by a rule are those of its author, and the advice removes the rule. A rule that S3 clients send again keeps its author.

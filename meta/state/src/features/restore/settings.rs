@@ -34,6 +34,7 @@ pub(super) fn without_authors(
     let mut has_undone_any = false;
     let mut rewind = Rewind::default();
     let mut kept_rules = Vec::new();
+    let is_of_authors = |origin: wire::RuleOrigin| step.authors.undo(origin.author, origin.set_ms, true);
     let own_detail = event_of(tx, step).detail;
     for (_, value) in rows {
         let row: wire::HistoryRow = decode(t::HISTORY, value)?;
@@ -53,6 +54,10 @@ pub(super) fn without_authors(
             break;
         }
         rewind.is_undone = is_undone || is_earlier_step;
+        // Others may have brought a rule of the authors back. It must not keep its id from the rule that it has replaced.
+        if let Some(settings) = wanted.settings.as_mut().filter(|_| !kept_rules.is_empty()) {
+            retain_rules(settings, |_, origin| !is_of_authors(origin));
+        }
         rewind_bucket(&mut rewind, &mut kept_rules, &mut wanted, [&before, &after]);
         has_undone_any |= is_undone;
         after = before;
@@ -66,7 +71,7 @@ pub(super) fn without_authors(
     }
     // A rule may be older than the history, since it may wait for weeks before it deletes.
     if let Some(settings) = &mut wanted.settings {
-        retain_rules(settings, |_, origin| !step.authors.undo(origin.author, origin.set_ms, true));
+        retain_rules(settings, |_, origin| !is_of_authors(origin));
     }
     wanted.settings.take_if(|settings| *settings == BucketSettings::default());
     Ok((wanted != present).then_some(wanted))
