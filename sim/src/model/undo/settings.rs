@@ -29,6 +29,22 @@ fn rules_of(settings: &BucketSettings) -> impl Iterator<Item = (&ExpiryRule, Rul
     settings.expiry.iter().enumerate().map(|(place, rule)| (rule, origin_at(settings, place)))
 }
 
+/// The changes that have added or removed a rule.
+fn story_of(rule: &ExpiryRule, events: &[Event<'_, Contents>]) -> String {
+    let mut story = Vec::new();
+    for (is_undone, change) in events {
+        let [before, after] =
+            change.map(|it| rules_of(&it.settings).find(|(other, _)| *other == rule).map(|it| it.1));
+        if before != after {
+            story.push(format!(
+                "{before:?} to {after:?} by {}",
+                if *is_undone { "authors" } else { "others" }
+            ));
+        }
+    }
+    story.join(", ")
+}
+
 /// Each setting has its own story, so a change by others keeps only the settings that it has changed.
 fn without_authors(present: &Contents, events: &[Event<'_, Contents>]) -> Contents {
     macro_rules! of {
@@ -125,7 +141,11 @@ impl Bucket<'_> {
             // A rule that returns may find its id taken.
             let is_displaced =
                 !has_rule(before) && now.settings.expiry.iter().any(|other| other.id == rule.id);
-            ensure!(has_rule(now) || !is_wanted || is_displaced, "the rule of others is missing: {rule:?}");
+            ensure!(
+                has_rule(now) || !is_wanted || is_displaced,
+                "the rule of others is missing: {rule:?} of {origin:?}, after {}",
+                story_of(rule, events)
+            );
             ensure!(!has_rule(now) || is_wanted, "others have removed the rule {rule:?}");
         }
         Ok(())
