@@ -22,7 +22,9 @@ const FIRST: u64 = 0;
 /// Number of seeds that are run twice.
 const TWICE: u64 = 5;
 /// Number of further seeds.
-const ONCE: u64 = 55;
+const ONCE: u64 = 45;
+/// Number of seeds that have all features which they draw. Most of the others are about shards alone.
+const WITH_CLIENTS: u64 = 35;
 /// Number of seeds that must find the canary.
 const CANARY_SEEDS: u64 = 3;
 /// A step ends after this many failures, because runs without a complete repair take long, and further failures add
@@ -45,7 +47,10 @@ struct Steps<'a> {
 /// When the simulator cannot be started.
 pub(crate) fn run(program: &Program, jobs: usize) -> anyhow::Result<ExitCode> {
     let commit = Commit::current();
-    eprintln!("sim ci: commit {commit}, {} seeds from {FIRST}, {jobs} at a time", TWICE + ONCE);
+    eprintln!(
+        "sim ci: commit {commit}, {} seeds from {FIRST}, {jobs} at a time",
+        TWICE + ONCE + WITH_CLIENTS
+    );
     let mut steps = Steps { program, commit, jobs, worst: None, failed: Vec::new() };
     let began = Instant::now();
     steps.step("determinism", Steps::determinism)?;
@@ -53,6 +58,9 @@ pub(crate) fn run(program: &Program, jobs: usize) -> anyhow::Result<ExitCode> {
     steps.step("planted bugs", Steps::planted)?;
     let further = Seeds::new(FIRST + TWICE, Some(ONCE)).map(Case::of_campaign);
     steps.step("further seeds", |steps| steps.keep(further))?;
+    let with_clients = Seeds::new(FIRST + TWICE + ONCE, Some(WITH_CLIENTS))
+        .map(|seed| Case { with: vec!["clients".to_owned()], ..Case::of_campaign(seed) });
+    steps.step("seeds with clients", |steps| steps.keep(with_clients))?;
     if program.stop().is_interrupted() {
         return Ok(ExitCode::from(INTERRUPTED));
     }

@@ -86,7 +86,7 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Runs the checks for every change: determinism, the canary, the planted bugs, and 55 fixed seeds.
+    /// Runs the checks for every change: determinism, the canary, the planted bugs, and 80 fixed seeds.
     Ci,
     /// Fails if these campaigns together have never reached a rare situation, or if a feature was idle in over a tenth of its seeds.
     Coverage {

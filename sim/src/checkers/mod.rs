@@ -29,6 +29,7 @@ pub(crate) mod outages;
 mod placement;
 mod planners;
 mod plans;
+pub(crate) mod progress;
 mod promised;
 pub(crate) mod proofs;
 mod raft;
@@ -481,6 +482,12 @@ pub const TABLE: &[Checker] = &[
         "checkers/convergence.rs",
     ),
     checker(
+        progress::NAME,
+        "while faults last, each repair, move and drop that they leave possible is done within a time limit",
+        "a disk or a server may stay away for days",
+        "checkers/progress.rs",
+    ),
+    checker(
         levels::NAME,
         "once the cluster has reached a level, software that does not know it opens none of its disks",
         "after a downgrade that is too far, old software must not damage new formats",
@@ -573,9 +580,24 @@ impl Watchers {
         let all = oracle::rows(cluster);
         self.raft.check(cluster, &all);
         let Some(latest) = &all.into_iter().find_map(Rows::load) else { return };
-        charges::check(cluster, latest);
         self.epochs.check(cluster, latest);
         placement::check(cluster, latest);
+        self.admin_states.check(cluster, latest);
+        self.tasks.check(cluster, latest);
+        let disks = oracle::disks(cluster);
+        promised::check(cluster, latest, &disks);
+        self.shards.check(cluster, &disks);
+        recoding::check(cluster, latest, &disks, self.samples);
+        // A run with episodes has many more samples than others, and these checks take most of their time.
+        if !cluster.plan.focus.has_episodes {
+            self.check_copies(cluster, latest, &disks);
+        }
+        self.samples += 1;
+    }
+
+    /// The checks of tenants and clocks, and those that run production code on copies.
+    fn check_copies(&mut self, cluster: &Cluster, latest: &Metadata, disks: &oracle::Disks) {
+        charges::check(cluster, latest);
         plans::check(cluster, latest, self.samples);
         if self.samples.is_multiple_of(PLANNERS) {
             planners::check(cluster, latest, self.samples);
@@ -583,21 +605,14 @@ impl Watchers {
         if self.samples % COMMANDS == 1 {
             commands::check(cluster, latest, self.samples);
         }
-        self.admin_states.check(cluster, latest);
         self.clocks.check(cluster, latest);
-        self.tasks.check(cluster, latest);
         if self.samples == JOURNEY {
             rules::journey(cluster, &latest.rows, 0);
         }
-        let disks = oracle::disks(cluster);
-        promised::check(cluster, latest, &disks);
-        self.shards.check(cluster, &disks);
-        recoding::check(cluster, latest, &disks, self.samples);
-        log_alone::check_one(cluster, &disks, self.samples);
+        log_alone::check_one(cluster, disks, self.samples);
         if self.samples.is_multiple_of(CORRUPT_DISKS) {
-            corrupt_disks::check(cluster, &disks, self.samples);
+            corrupt_disks::check(cluster, disks, self.samples);
         }
-        self.samples += 1;
     }
 }
 
@@ -614,14 +629,18 @@ pub async fn audit(cluster: &Arc<Cluster>) {
         log_alone::check_all(cluster, &disks);
         charges::check(cluster, latest);
         charges::check_shares(cluster, latest);
-        tenancy::check(cluster, latest);
-        rules::journeys(cluster, &latest.rows, LAST_JOURNEYS);
+        if !cluster.plan.focus.has_episodes {
+            tenancy::check(cluster, latest);
+            rules::journeys(cluster, &latest.rows, LAST_JOURNEYS);
+        }
         if !cluster.plan.beyond {
             // Extents that cannot be decoded any more prevent the removal of old shards.
             space::check(cluster, latest, &disks);
             levels::check(cluster, latest);
         }
     }
-    durability::tolerate(cluster).await;
+    if !cluster.plan.focus.has_episodes {
+        durability::tolerate(cluster).await;
+    }
     linearizability::check(cluster);
 }

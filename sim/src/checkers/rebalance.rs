@@ -30,7 +30,9 @@ const SLOTS_MORE: u64 = 2;
 
 /// Rebalances the cluster, if the plan of the run has such operations.
 pub(super) async fn check(cluster: &Arc<Cluster>) {
+    // The disks of a run with episodes are nearly empty, so the shards that wait for their drop are enough to change a plan.
     if cluster.plan.beyond
+        || cluster.plan.focus.has_episodes
         || !cluster.plan.faults.contains_key(&FaultClass::Rebalance)
         || !cluster.findings.is_empty()
     {

@@ -180,7 +180,7 @@ async fn confirm_labels(cluster: &Cluster) {
 }
 
 /// Restarts nodes whose disks refuse writes after a write error.
-async fn restart_nodes_with_broken_disks(cluster: &Arc<Cluster>) {
+pub(super) async fn restart_nodes_with_broken_disks(cluster: &Arc<Cluster>) {
     let deadline = cluster.world.now() + RESTARTS_LIMIT;
     while cluster.world.now() < deadline {
         let mut restarted = false;

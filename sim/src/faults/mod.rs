@@ -12,6 +12,7 @@
 //! Operators act during the faults, too. They add, replace and restart machines ([`operators`], [`losses`], [`metas`]), and begin
 //! tasks such as drains of working disks and nodes ([`admin`]). They complete these tasks after the last fault.
 //!
+//! The steps of an [`episode`] aim at one group, and last.
 //! The faults in [`calls`] wait for a single call of background work. [`late`] has the clients and processes that send late or invalid requests.
 
 pub(crate) mod active;
@@ -22,6 +23,7 @@ mod calm;
 mod clocks;
 mod damage;
 mod dispatch;
+pub(crate) mod episode;
 mod fault;
 pub mod late;
 mod losses;

@@ -12,7 +12,7 @@ use crate::world::fault_class::FaultClass;
 use crate::world::plan::Plan;
 
 /// How often a seed that could be such a run is one, in a million.
-const SHARE_PPM: u32 = 600_000;
+const SHARE_PPM: u32 = 450_000;
 
 /// How often such a run keeps a gateway that it has drawn, in a million. Its copies, versions and uploads give a recoding more to find.
 const GATEWAY_PPM: u32 = 600_000;

@@ -18,6 +18,7 @@ mod about_shards;
 mod attack;
 mod byzantine;
 mod disasters;
+mod episodes;
 mod incident;
 pub mod large_node;
 mod needs;
@@ -90,7 +91,9 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
     } else {
         tap::install(&cluster);
         plants::install(&cluster, options.plant.as_deref());
-        if cluster.plan.focus.has_disasters {
+        if cluster.plan.focus.has_episodes {
+            world.run(RUN_LIMIT, episodes::run(&cluster, options))
+        } else if cluster.plan.focus.has_disasters {
             world.run(RUN_LIMIT, disasters::run(&cluster))
         } else if cluster.plan.has(FaultClass::UndoDrill) {
             world.run(RUN_LIMIT, undo::run(&cluster, options))
@@ -130,6 +133,11 @@ pub fn plan_of(options: &RunOptions) -> Plan {
     let mut plan = Plan::draw(options.seed, options.beyond);
     let recipe = options.chosen_recipe();
     let mut wanted = options.with.clone();
+    if recipe.is_none() && wanted.is_empty() && episodes::is_drawn(&plan) {
+        episodes::adapt(&mut plan);
+        plan.faults.retain(|class, _| !options.without.contains(class));
+        return plan;
+    }
     if plan.beyond {
         plan.faults.retain(|class, _| {
             ![LyingMeta, Ransomware, UndoDrill, Vault, Gateway, Salvage, Import].contains(class)
@@ -178,6 +186,9 @@ pub fn plan_of(options: &RunOptions) -> Plan {
     }
     if let Some(recipe) = &recipe {
         recipe.adjust(&mut plan);
+        if plan.focus.has_episodes {
+            episodes::adapt(&mut plan);
+        }
     } else if !plan.focus.is_alone && !plan.has(LyingMeta) {
         needs::provide(&mut plan);
     }

@@ -89,14 +89,14 @@ mod tests {
     #[test]
     fn features_get_their_needs() {
         let mut old_clusters = 0;
-        for seed in 0..500 {
+        for seed in 0..4_000 {
             let plan = plan_of(&RunOptions { seed, ..RunOptions::default() });
             if let Some(lull) = &plan.focus.lull {
                 assert!(!lull.start.is_zero() && lull.end < plan.storm, "seed {seed}: {lull:?}");
             }
             let may_be_old = plan.has(FaultClass::Upgrade) && plan.focus.first_level.is_none();
             old_clusters += u32::from(may_be_old);
-            if plan.has(FaultClass::Recode) && !plan.has(FaultClass::LyingMeta) {
+            if plan.has(FaultClass::Recode) && !plan.has(FaultClass::LyingMeta) && !plan.focus.has_episodes {
                 assert!(!may_be_old && plan.nodes() > 1 && plan.focus.lull.is_some(), "seed {seed}");
             }
         }

@@ -142,7 +142,13 @@ impl<'a> Operator<'a> {
     async fn look(&mut self) -> Checked {
         let (cluster, draws) = (self.cluster, &self.draws);
         let admin = cluster.admin().await?;
-        let active = recodings(&oracle::metadata(cluster)?);
+        let latest = oracle::metadata(cluster)?;
+        let active = recodings(&latest);
+        if cluster.plan.focus.has_episodes
+            && let Err(error) = check_last_done(&latest)
+        {
+            cluster.findings.report_error(&cluster.world, NAME, &*error);
+        }
         if let Some(task) = active.first() {
             self.make_room(&admin).await?;
             if draws.chance(150_000) {
@@ -217,7 +223,9 @@ impl<'a> Operator<'a> {
 
     fn draw_order(&self, to: &str) -> wire::Recode {
         let limit_bytes_per_s = [0_u64, 0, 200_000][self.draws.index(3)];
-        message!(Recode { to, keep_ms: self.draws.below(4_000), limit_bytes_per_s })
+        // The faults of an episode last long enough to meet the end of a longer time.
+        let keep_ms_max = if self.cluster.plan.focus.has_episodes { 30_000 } else { 4_000 };
+        message!(Recode { to, keep_ms: self.draws.below(keep_ms_max), limit_bytes_per_s })
     }
 
     async fn order(&self, admin: &Admin<SimEnv>, order: wire::Recode) -> Checked {
@@ -324,7 +332,7 @@ async fn last_recoding(cluster: &Cluster) -> Checked {
     let draws = operator.draws.fork("last");
     let latest = oracle::metadata(cluster)?;
     let Some(extent) = draws.pick(&latest.committed()).cloned() else { return Ok(()) };
-    let is_cancelled = draws.chance(400_000);
+    let is_cancelled = cluster.plan.focus.has_episodes || draws.chance(400_000);
     let disk = draws.pick(&extent.group.slots).and_then(|slot| DiskAt::of(cluster, &latest, slot.disk));
     let node =
         cluster.nodes().into_iter().find(|node| disk.as_ref().is_some_and(|disk| disk.node == node.id));
@@ -378,6 +386,19 @@ async fn have_ended(cluster: &Cluster, began: Duration) -> Checked {
         cancel(&admin, std::slice::from_ref(&task)).await?;
     }
     Err(format!("a recoding does not end, and says {reason:?}: {task:?}").into())
+}
+
+/// Checks the tasks that are done since the operator has last turned. Only episodes end leases, and so tasks, during the faults.
+fn check_last_done(latest: &Metadata) -> Checked {
+    let tasks = Vec::from_iter(latest.machine.task_rows().all().filter(|task| task.recoding.is_some()));
+    let profile_of = |task: &wire::Task| task.recode().map(|order| order.to.clone());
+    let last = tasks.last().and_then(|task| profile_of(task));
+    for task in tasks.iter().rev().take_while(|task| profile_of(task) == last) {
+        if task.state() == TaskState::Done {
+            check_done(latest, task)?;
+        }
+    }
+    Ok(())
 }
 
 /// A recoding that is done has left no extent under another profile, apart from old ones that other tasks keep.

@@ -15,6 +15,8 @@ pub struct Focus {
     pub(crate) is_alone: bool,
     /// The run spends its time on moves, repairs, recodings and drops.
     pub(crate) is_about_shards: bool,
+    /// The run has episodes in place of a storm.
+    pub(crate) has_episodes: bool,
     /// The part of the storm in which no fault strikes, counted from its beginning.
     pub(crate) lull: Option<Range<Duration>>,
     /// The storm pauses before its last third, while a feature has not got any work done.

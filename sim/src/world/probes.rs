@@ -313,6 +313,11 @@ pub const ALL: &[(&str, &str)] = &[
     ),
     ("a full disk gave a slot away", "it had no room for a move or a repair"),
     ("voters could not be asked about drops", "the nodes had to keep the shards for which they lacked votes"),
+    ("no work was due under lasting faults", "the cluster had done all that an episode left possible"),
+    (
+        "a drain ended while its disk kept a slot",
+        "the disk was down, and could not have the last copy of a shard",
+    ),
     ("a grant was judged", "against the map of the server that gave it"),
     ("a write became a step of the model", "the first shard of an extent in a slot of a disk"),
     ("a commit was judged", "by the guards of the model"),

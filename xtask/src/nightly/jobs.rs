@@ -136,10 +136,12 @@ fn listed() -> anyhow::Result<Vec<Job>> {
     }
     let minutes = || CAMPAIGN_MINUTES.to_string();
     let campaigns = || numbered("simulator", 60 / CAMPAIGN_MINUTES);
-    for name in campaigns() {
+    for (number, name) in campaigns().enumerate() {
         let job = Job::new(name.clone(), move |seed| {
             let seeds = format!("{seed}..{}", u64::MAX);
             let mut campaign = simulator(&["--keep-going", "--minutes", &minutes(), "--seeds", &seeds])?;
+            // Most default seeds are about shards alone. Every second campaign has only the others.
+            campaign.args(if number.is_multiple_of(2) { &[][..] } else { &["--with", "clients"] });
             campaign.arg("--save-coverage").arg(coverage_file(&name)?);
             Ok(campaign)
         });

@@ -34,6 +34,7 @@ pub(super) enum Step {
     Drop { slot: SlotIndex, disk: u32 },
     Vacate { slot: SlotIndex, disk: u32 },
     Dropped { slot: SlotIndex, disk: u32 },
+    Drained { disk: u32 },
 }
 
 /// The steps in their order, each with its virtual time.
@@ -90,6 +91,7 @@ impl Step {
             Self::Drop { .. } => "the drop of a shard was judged",
             Self::Vacate { .. } => "the drop of a moved shard was judged",
             Self::Dropped { .. } => "a report of a drop was judged",
+            Self::Drained { .. } => "a drain ended while its disk kept a slot",
         }
     }
 }
@@ -109,6 +111,7 @@ impl fmt::Display for Step {
             Self::Repair { slot, disk } => write!(f, "disk {disk} reports slot {slot} as repaired"),
             Self::Whole { slot, disk } => write!(f, "the log counts slot {slot} as whole on disk {disk}"),
             Self::Swap { new } => write!(f, "it is forwarded to {new}"),
+            Self::Drained { disk } => write!(f, "the drain of disk {disk} ends, which still keeps a slot"),
             Self::Release => write!(f, "it is released"),
             Self::Order { slot, disk } => write!(f, "the leader orders disk {disk} to drop slot {slot}"),
             Self::Answer { voter, answer } => match answer {

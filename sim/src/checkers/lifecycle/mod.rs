@@ -187,6 +187,7 @@ impl Judge {
                 self.judge_losses(cluster, report, effect)?;
                 self.judge_dropped(cluster, report, effect)?;
             }
+            Action::EndTask(end) => self.judge_end_of_drain(cluster, end, effect)?,
             _ => {}
         }
         self.judge_releases(cluster, effect)?;

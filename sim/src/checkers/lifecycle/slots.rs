@@ -6,7 +6,7 @@ use guards::{Move, Report, Rule};
 use meta::state::db::tables;
 use placement::{AdminState, ClusterMap, Group, Health, Slot, SlotState, slot_bit};
 use proto::wire::command::Action;
-use proto::{DiskId, SlotIndex, wire};
+use proto::{DiskId, SlotIndex, TaskId, wire};
 
 use super::extents::ExtentKey;
 use super::history::Step;
@@ -204,6 +204,32 @@ impl Judge {
                         .and(self.judge_end_of_leftover(map, key, slot)?);
                 }
                 self.history.record(cluster, key, Step::Dropped { slot, disk: gone.disk }, judged);
+            }
+        }
+        Ok(())
+    }
+
+    /// Operators remove the disks of a drain that is done, with the shards that those still keep.
+    pub(super) fn judge_end_of_drain(
+        &mut self,
+        cluster: &Cluster,
+        end: &wire::EndTask,
+        effect: &Effect,
+    ) -> Checked {
+        let Some(task) = effect.before.task_rows().get(TaskId(end.id)) else { return Ok(()) };
+        let is_done = !effect.is_refused && task.is_active() && end.state() == wire::TaskState::Done;
+        if !is_done || task.kind() == wire::TaskKind::Scrub {
+            return Ok(());
+        }
+        for group in effect.before.map().groups().values() {
+            let key = ExtentKey::whole(group.id);
+            for left in self.leftovers(key)?.iter().filter(|left| task.disks.contains(&left.disk)) {
+                let is_complete = self.log.stored_in(group.id)?.iter().all(|(_, row)| row.missing == 0);
+                let judged = manual(
+                    "a drain ends only when its disks cannot have the last copy of a shard",
+                    is_complete,
+                );
+                self.history.record(cluster, key, Step::Drained { disk: left.disk }, judged);
             }
         }
         Ok(())

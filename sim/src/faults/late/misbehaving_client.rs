@@ -49,6 +49,16 @@ pub(crate) async fn misbehave(cluster: Arc<Cluster>, draws: Stream, until: Durat
     }
 }
 
+/// Writes the shards of an object, and vanishes. Or it commits them, and leaves one behind their end.
+pub(crate) async fn leave_orphan(cluster: &Cluster, draws: &Stream) {
+    let Some(put) = open(cluster, draws, 0).await else { return };
+    let missing = put.write(None).await;
+    if draws.chance(300_000) {
+        put.write_behind_end().await;
+        put.commit(missing).await;
+    }
+}
+
 /// An object that is being put.
 pub(super) struct Put<'a> {
     cluster: &'a Cluster,

@@ -113,6 +113,13 @@ pub const SETTINGS: &[Setting] = &[
             plan.focus.has_disasters = true;
         },
     ),
+    switch(
+        "episodes",
+        "the run has episodes in place of a storm, with their own cluster and faults",
+        |plan, _| {
+            plan.focus.has_episodes = true;
+        },
+    ),
     switch("at-new-segments", "each ambush kills a node that has just created a segment", |plan, _| {
         plan.focus.ambushes_new_segments = true;
     }),
