@@ -329,7 +329,8 @@ impl Situation<'_> {
         Ok(())
     }
 
-    /// These runs have no regular scrub, so the search for orphans has to find them all.
+    /// These runs have no regular scrub, so the search for orphans has to find them. It leaves a shard to the scrub that has arrived
+    /// after the end of its lease.
     fn check_orphans(&self) -> Checked {
         let mut known = BTreeSet::from_iter(self.extents.iter().map(|extent| (extent.group.id, extent.id)));
         known.extend(self.garbage()?.iter().map(|(group, extent, _)| (*group, *extent)));
@@ -337,7 +338,8 @@ impl Situation<'_> {
             for shard in self.disks.by_uuid.get(&disk.uuid).into_iter().flat_map(|it| it.shards.keys()) {
                 let is_orphan =
                     !known.contains(&(shard.group, shard.extent)) && self.latest.grant_is_over(shard.extent);
-                let is_due = is_orphan && self.can_be_confirmed(shard.group, shard.extent);
+                let is_timely = lock(&self.cluster.faults.written_in_time).contains(&(disk.uuid, *shard));
+                let is_due = is_orphan && is_timely && self.can_be_confirmed(shard.group, shard.extent);
                 ensure!(!is_due, "disk {} keeps the orphan {shard}", disk.id);
             }
         }

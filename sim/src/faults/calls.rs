@@ -41,6 +41,17 @@ const DISK_DELAY_MS_MAX: u64 = 3_000;
 /// The most operations of a process between a call and its death.
 const LAST_OPERATIONS_MAX: u64 = 15;
 
+/// The steps whose calls a node repeats by itself, and the longest time for which they fail. It outlasts the node's patience.
+const REPEATED_STEPS: [Step; 6] = [
+    Step::ReportFinding,
+    Step::ReportRepair,
+    Step::ReportDrop,
+    Step::ExtentsToRepair,
+    Step::ExtentsToCompare,
+    Step::Placement,
+];
+const STEP_MS_MAX: u64 = 16_000;
+
 /// The calls of disks that each kind of work makes. Only a write that needs a new segment creates a file.
 const DISK_AIMS: [(DiskWork, DiskCall); 11] = [
     (DiskWork::Repair, DiskCall::Read),
@@ -57,12 +68,13 @@ const DISK_AIMS: [(DiskWork, DiskCall); 11] = [
 ];
 
 /// A request or an answer is lost, or the answer becomes a failure. Or a stripe cannot be read, a recoded shard is changed,
-/// or voters cannot be asked.
+/// voters cannot be asked, or all attempts at a step fail.
 pub(super) fn fail(fault: &Fault<'_>) -> Outcome {
     match fault.draws.below(10) {
         0 => fail_stripe(fault),
         1 if fault.cluster.plan.has(FaultClass::Recode) => corrupt_write(fault),
         2 => silence_voters(fault),
+        3 | 4 => fail_step(fault),
         _ => fail_call(fault),
     }
 }
@@ -77,6 +89,13 @@ fn fail_stripe(fault: &Fault<'_>) -> Outcome {
 fn silence_voters(fault: &Fault<'_>) -> Outcome {
     let Some(aim) = free_aim(fault, &[Aim::OneVoter, Aim::OtherVoters]) else { return Outcome::Nobody };
     set_trap(fault, aim, Blow::Lose, 0, |fault, _| fault.lasting(500, SILENCE_MS_MAX))
+}
+
+fn fail_step(fault: &Fault<'_>) -> Outcome {
+    let Some(aim) = free_aim(fault, &REPEATED_STEPS.map(Aim::Every)) else { return Outcome::Nobody };
+    set_trap(fault, aim, Blow::Lose, 0, |fault, _| {
+        Duration::from_millis(fault.draws.between(1_000, STEP_MS_MAX))
+    })
 }
 
 fn corrupt_write(fault: &Fault<'_>) -> Outcome {
@@ -226,7 +245,7 @@ fn set_trap(
 
 fn probe_of(aim: Aim) -> &'static str {
     let step = match aim {
-        Aim::Request(step) | Aim::Answer(step) => step,
+        Aim::Request(step) | Aim::Answer(step) | Aim::Every(step) => step,
         Aim::Stripe => return "a node could not read one stripe of a long extent",
         Aim::OneVoter | Aim::OtherVoters => return "voters could not be asked about drops",
         Aim::Disk(DiskWork::Repair, _) => return "a fault struck a disk in a repair",

@@ -183,7 +183,7 @@ impl<'a> Episode<'a> {
                 cluster.admin().await?.set_node_limits(Some(limits)).await?;
             }
             Step::Orphan => late::leave_orphan(cluster, &fault.draws).await,
-            Step::Leap => calm::leap(cluster),
+            Step::Leap => end_leases(cluster, &latest),
             Step::Passing(_) => {}
         }
         Ok(())
@@ -327,6 +327,14 @@ impl<'a> Episode<'a> {
 fn moving_disks(latest: &Metadata) -> Vec<DiskId> {
     let slots = latest.machine.map().groups().values().flat_map(|group| &group.slots);
     slots.filter(|slot| slot.state != SlotState::Whole).flat_map(Slot::disks).collect()
+}
+
+fn end_leases(cluster: &Cluster, latest: &Metadata) {
+    for (uuid, disk) in oracle::disks(cluster).by_uuid {
+        let leased = disk.shards.keys().filter(|shard| !latest.grant_is_over(shard.extent));
+        lock(&cluster.faults.written_in_time).extend(leased.map(|shard| (uuid, *shard)));
+    }
+    calm::leap(cluster);
 }
 
 async fn begin_task(cluster: &Cluster, kind: TaskKind, disk: DiskId) -> Checked {

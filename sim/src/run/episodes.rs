@@ -311,19 +311,22 @@ impl<'a> Player<'a> {
             .map(drop)?)
     }
 
-    /// A recoding of this bucket has to find older and deleted versions, and extents that versions share.
+    /// A recoding of this bucket has to find older and deleted versions, open uploads, and extents that versions share.
     async fn change_versions(&self) -> Checked {
         let draw_key = || self.draws.below(VERSIONED_KEYS).to_string().parse();
         let key = draw_key()?;
         let bucket = &self.versioned;
-        match self.draws.below(6) {
+        let mut bytes = vec![0; usize::try_from(self.draws.between(20_000, 40_000))?];
+        self.draws.fill(&mut bytes);
+        let bytes = Bytes::from(bytes);
+        match self.draws.below(7) {
             0 => _ = bucket.copy_object(&key, (bucket, &draw_key()?, None), Precondition::default()).await?,
             1 => _ = bucket.delete(&key, Precondition::default()).await?,
-            _ => {
-                let mut bytes = vec![0; usize::try_from(self.draws.between(20_000, 40_000))?];
-                self.draws.fill(&mut bytes);
-                bucket.put(&key, Bytes::from(bytes), PutOptions::default()).await?;
+            2 => {
+                let upload = bucket.create_upload(&key, wire::CreateUpload::default()).await?;
+                bucket.put_part(&key, (upload, 1), bytes, None, Bytes::new(), async { Ok(None) }).await?;
             }
+            _ => _ = bucket.put(&key, bytes, PutOptions::default()).await?,
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use client::Admin;
-use env::KvRead;
+use env::{KvRead, Order};
 use meta::state::db::tables;
 use proto::wire::change_request::Change;
 use proto::wire::{self, TaskState};
@@ -422,6 +422,15 @@ fn check_done(latest: &Metadata, task: &wire::Task) -> Checked {
             groups.extend(
                 latest.machine.current_extents(kv, named)?.iter().map(|extent| proto::GroupId(extent.group)),
             );
+        }
+    }
+    for (key, _) in
+        kv.scan(tables::OPEN_UPLOADS, &tables::rows_of(recoding.bucket), Order::Ascending, usize::MAX)?
+    {
+        let upload = tables::open_upload_of(&key)?.1.to_bytes();
+        for (_, part) in rows::<wire::PartRow>(kv, tables::PARTS, &tables::rows_of_id(&upload)) {
+            let extents = latest.machine.current_extents(kv, part.extents)?;
+            groups.extend(extents.iter().map(|extent| proto::GroupId(extent.group)));
         }
     }
     let map = latest.machine.map();

@@ -42,6 +42,8 @@ pub struct FaultState {
     pub(crate) reach: Mutex<Reach>,
     /// The moves that the simulator has proposed in the leader's name, by their group, their slot and their epoch.
     pub(crate) injected_moves: Mutex<BTreeSet<(u32, u32, u64)>>,
+    /// The shards that were on their disks when an episode ended their leases.
+    pub(crate) written_in_time: Mutex<BTreeSet<(proto::DiskUuid, proto::ShardName)>>,
     /// Wakes its waiters when the transfer of a snapshot breaks.
     pub(crate) snapshot_has_broken: tokio::sync::Notify,
     /// The features that have completed some work, each with whether it did so during the faults.

@@ -25,6 +25,8 @@ struct Replay {
     /// The same for a change that removes the authors' version and adds a new one at the same instant, as another restore does.
     /// Nothing tells which came first, so the new version may count as an edit or not. Originals that were current again at an edit are here, too.
     possible_originals: Vec<(u64, Version)>,
+    /// The versions that the authors have removed below a version of others. They were not the file then.
+    removed_below: BTreeSet<u64>,
     /// Others have added or deleted versions after the first change of the authors.
     has_later_work: bool,
     /// Others have brought a version back. Their restore may have removed a buried version on purpose.
@@ -72,6 +74,14 @@ impl Replay {
         }
     }
 
+    /// Follows a change by the authors, which has no effect on the versions that the key would have.
+    fn skip(&mut self, [before, after]: &[Versions; 2]) {
+        let top_of_others =
+            before.keys().rfind(|number| self.versions.contains_key(number) && after.contains_key(number));
+        let removed = before.keys().filter(|number| !after.contains_key(number));
+        self.removed_below.extend(removed.filter(|number| Some(*number) < top_of_others));
+    }
+
     /// Plays a change by others.
     fn play(&mut self, [before, after]: &[Versions; 2], selection: &Selection) {
         self.has_later_work = true;
@@ -96,9 +106,10 @@ impl Replay {
             let uncovered = self.originals.extract_if(.., |(number, _)| Some(*number) == newest(before));
             self.possible_originals.extend(uncovered);
         }
-        if is_damaged && (is_on_top || (is_null_on_top && newest(after) != newest(before))) {
+        let was_the_file = own_newest.is_none_or(|number| !self.removed_below.contains(&number));
+        if is_damaged && was_the_file && (is_on_top || (is_null_on_top && newest(after) != newest(before))) {
             self.originals.extend(current(&self.versions).map(|(number, it)| (number, it.clone())));
-        } else if is_damaged && has_new_top {
+        } else if is_damaged && (has_new_top || !was_the_file) {
             self.possible_originals.extend(current(&self.versions).map(|(number, it)| (number, it.clone())));
         }
 
@@ -153,6 +164,9 @@ impl Bucket<'_> {
             if let (Change::Versions(other, change), Some(replay)) = (&entry.change, &mut replay)
                 && other == key
             {
+                if is_undone {
+                    replay.skip(change);
+                }
                 replay.highest = change.iter().filter_map(newest).fold(replay.highest, u64::max);
             }
         }

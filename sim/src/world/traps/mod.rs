@@ -41,6 +41,8 @@ pub(crate) enum Aim {
     Disk(DiskWork, DiskCall),
     /// The answers to one node's reads of one stripe of a long extent, from all disks. Without that, another disk would step in.
     Stripe,
+    /// All requests of one node for this step. Without that, its next attempt would hide the failure from the work behind it.
+    Every(Step),
     /// The questions about drops that any node sends to one server.
     OneVoter,
     /// Those to all servers but one.
@@ -181,6 +183,7 @@ impl State {
                     }
                 }
                 Stage::Struck { first, .. } if first.caller != call.caller => {}
+                Stage::Struck { .. } if matches!(aim, Aim::Every(_)) => return Some((*number, trap.blow)),
                 Stage::Struck { first, .. } if aim == Aim::Stripe => {
                     if call.run.zip(first.run).is_some_and(|(run, struck)| run.has_first_stripe_of(struck)) {
                         return Some((*number, trap.blow));
@@ -233,7 +236,7 @@ impl State {
         self.asked.insert(stream, (call, Some(step)));
         let aims = match step {
             Step::ConfirmDrops => &[Aim::OneVoter, Aim::OtherVoters, Aim::Request(step)][..],
-            _ => &[Aim::Request(step)],
+            _ => &[Aim::Every(step), Aim::Request(step)],
         };
         let (number, blow) = aims.iter().find_map(|aim| self.spring(now, *aim, strike))?;
         self.verdict(number, blow, sent)
