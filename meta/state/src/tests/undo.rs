@@ -201,6 +201,32 @@ fn a_deletion_after_a_restore_by_the_authors_stays() {
     }
 }
 
+/// A version that others had replaced is the authors' work, however often they have removed it and brought it back.
+#[test]
+fn a_version_that_returned_twice_is_of_the_authors() {
+    let mut cluster = Cluster::with_authors();
+    cluster.put_first("OTHER");
+    let back = exactly(cluster.now_ms);
+    cluster.put_first("NIGHTLY");
+    let forth = exactly(cluster.now_ms);
+    let wire::Holder { identity, serial } = signature("operator/carol").unwrap().holder.unwrap();
+    let carol = wire::Actor { identity, serial, ..Default::default() };
+    let undo = wire::Restore { authors: vec![carol], ..forth.clone() };
+
+    for restore in [back.clone(), forth, back] {
+        cluster.pass(1);
+        let (id, task) = (cluster.command_id(), cluster.state.totals.next_task.max(1));
+        let begin = message!(BeginRestore, command_id: id, restore: restore);
+        assert_eq!(cluster.send("operator/carol", Action::BeginRestore(begin)), None);
+        while !crate::features::restore::restores(&cluster.state, 0).is_empty() {
+            cluster.done(Action::ContinueRestore(wire::ContinueRestore { task, versions_max: 0 }));
+        }
+    }
+    assert_eq!(cluster.contents(0..1), "OTHER");
+    cluster.restore_as(&undo, 0);
+    assert_eq!(cluster.contents(0..1), "NIGHTLY");
+}
+
 /// The file of others returns, although the intruder has replaced it within the same millisecond.
 #[test]
 fn a_short_lived_file_between_two_of_the_intruder_returns() {

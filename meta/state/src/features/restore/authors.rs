@@ -90,10 +90,14 @@ impl Authors {
 
         let subject = walk.subject(found);
         let changes = alterations(&tx.view(), &subject, row, self.prepared_ms, ALTERATIONS_MAX)?;
-        let last_return = changes.iter().find_map(|change| Some((change, change.deletion?)));
-        if let Some((change, (deleted_ms, deleted_by))) = last_return
-            && is_undone(change.author, change.time_ms)
-            && !is_undone(deleted_by, deleted_ms)
+        let returns = changes.iter().filter_map(|change| Some((change, change.deletion?)));
+        let last_return = returns.clone().next();
+        // The authors may have removed the version again after they had brought it back, and have brought it back once more.
+        let mut own_returns = returns.take_while(|(change, _)| is_undone(change.author, change.time_ms));
+        let was_deleted_by_others =
+            own_returns.any(|(_, (deleted_ms, deleted_by))| !is_undone(deleted_by, deleted_ms));
+        if let Some((change, _)) = last_return
+            && was_deleted_by_others
         {
             share.has_added = true;
             share.change = Some((change.author, change.time_ms));
