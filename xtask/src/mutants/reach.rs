@@ -149,7 +149,7 @@ mod tests {
     /// A file that has moved would drop out of the measure. Each exception has a test or a reason.
     #[test]
     fn the_list_names_existing_code() {
-        let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let root = std::path::Path::new("..");
         for path in MEASURED {
             assert!(root.join(path).exists(), "{path}");
         }
