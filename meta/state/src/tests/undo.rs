@@ -303,6 +303,37 @@ fn a_deleted_version_switches_no_versioning_on() {
     assert_eq!(cluster.state.bucket("t", "b").unwrap().versioning(), Versioning::Never);
 }
 
+/// The intruder has created the bucket, and has deleted it. It returns only if others have put a file into it, and have not deleted it.
+#[test]
+fn files_of_others_return_with_the_bucket_of_the_authors() {
+    for (writer, remover, contents) in
+        [("OTHER", "THIEF", "- OTHER OTHER"), ("THIEF", "THIEF", "- - -"), ("OTHER", "NIGHTLY", "- - -")]
+    {
+        for versions_max in [0, 1] {
+            let mut cluster = Cluster::with_authors();
+            let delete_bucket = |cluster: &mut Cluster, sender| {
+                cluster.pass(1);
+                let delete =
+                    message!(DeleteBucket, tenant: "t", bucket: "b", command_id: cluster.command_id());
+                assert_eq!(cluster.send(sender, Action::DeleteBucket(delete)), None);
+            };
+            delete_bucket(&mut cluster, "NIGHTLY");
+            let undo = by_thief(cluster.now_ms);
+            cluster.pass(1);
+            let create = cluster.bucket("b", "rs-2-1");
+            assert_eq!(cluster.send("THIEF", create), None);
+            cluster.put_files("THIEF", "b", 0..1);
+            cluster.put_files(writer, "b", 1..3);
+            cluster.delete_files("THIEF", "b", 0..3);
+            delete_bucket(&mut cluster, remover);
+
+            cluster.restore_as(&undo, versions_max);
+            assert_eq!(cluster.contents(0..3), contents, "{writer} {remover} {versions_max}");
+            assert_eq!(cluster.state.bucket("t", "b").is_ok(), contents.contains("OTHER"));
+        }
+    }
+}
+
 /// If nobody else has changed the tenant, the result is that of a restore to the same time. A step may end after any version.
 #[test]
 fn the_only_author_is_undone_completely() {

@@ -21,15 +21,25 @@ const UPLOADS_READ: usize = 1_024;
 const UPLOADS_ABORTED: usize = 16;
 
 /// The bucket at the time of the restore, or as it would be without the changes of the restore's authors.
-pub(super) fn bucket_then(state: &GuardLayer, tx: &Tx<'_>, step: &Step<'_>) -> Result<BucketState> {
+pub(super) fn bucket_then(state: &GuardLayer, tx: &Tx<'_>, step: &mut Step<'_>) -> Result<BucketState> {
     let (tenant, name) = (&step.restore.tenant, &step.progress.bucket);
     let earlier = if step.restore.is_by_author() {
-        settings::without_authors(state, tx, step)?
+        let rewound = settings::without_authors(state, tx, step)?;
+        step.bucket_of_authors = rewound.of_authors;
+        rewound.wanted
     } else {
         let row = state.first_after(tx, &t::bucket_history(tenant, name), step.restore.as_of_ms)?;
         row.map(|row| BucketState { row: row.bucket, settings: row.settings })
     };
-    let Some(mut then) = earlier else { return state.bucket_state(tx, tenant, name) };
+    match earlier {
+        Some(then) => restorable(state, step, then),
+        None => state.bucket_state(tx, tenant, name),
+    }
+}
+
+/// The part of an earlier state that a restore may bring back.
+fn restorable(state: &GuardLayer, step: &Step<'_>, mut then: BucketState) -> Result<BucketState> {
+    let (tenant, name) = (&step.restore.tenant, &step.progress.bucket);
     if let Some(bucket) = &mut then.row {
         bucket.profile = restored_profile(state, tenant, bucket)?;
         // A restore withdraws public access, but never allows it. No policy may wait for a later permission.
@@ -38,6 +48,19 @@ pub(super) fn bucket_then(state: &GuardLayer, tx: &Tx<'_>, step: &Step<'_>) -> R
         then.settings.take_if(|it| *it == wire::BucketSettings::default());
     }
     Ok(then)
+}
+
+/// Creates the absent bucket of the step again, if the authors have both created and deleted it. Without them it would not exist, but
+/// the files that others have put into it need it. Returns whether the bucket exists now.
+pub(super) fn recreate_bucket_of_authors(
+    state: &mut GuardLayer,
+    tx: &mut Tx<'_>,
+    step: &mut Step<'_>,
+) -> Result<bool> {
+    let Some(bucket) = step.bucket_of_authors.take() else { return Ok(false) };
+    let wanted = restorable(state, step, bucket)?;
+    put_bucket_state(state, tx, step, BucketState::default(), wanted)?;
+    Ok(true)
 }
 
 /// A restore keeps a profile that operators have set. A bucket whose profile was removed gets the newest one.

@@ -54,6 +54,8 @@ struct Step<'a> {
     restore: &'a wire::Restore,
     /// None, unless the restore is by author.
     authors: Authors,
+    /// The bucket of the position, if the authors have created it, and others have not deleted it.
+    bucket_of_authors: Option<history::BucketState>,
     /// The time at which the task began.
     began_ms: u64,
     progress: wire::RestoreProgress,
@@ -319,6 +321,7 @@ impl<'a> Step<'a> {
         Self {
             restore,
             authors: Authors::of(restore),
+            bucket_of_authors: None,
             began_ms,
             review: progress.review.take(),
             progress,

@@ -16,12 +16,15 @@ use crate::db::tx::{Tx, decode};
 use crate::guards::GuardLayer;
 use crate::versions::history::BucketState;
 
-/// `None` if that is the present state.
-pub(super) fn without_authors(
-    state: &GuardLayer,
-    tx: &Tx<'_>,
-    step: &Step<'_>,
-) -> Result<Option<BucketState>> {
+/// A bucket without the changes of the authors.
+pub(super) struct Rewound {
+    /// `None` if that is the present state.
+    pub(super) wanted: Option<BucketState>,
+    /// If the authors have created the bucket, and others have not deleted it: the bucket without the later changes of the authors.
+    pub(super) of_authors: Option<BucketState>,
+}
+
+pub(super) fn without_authors(state: &GuardLayer, tx: &Tx<'_>, step: &Step<'_>) -> Result<Rewound> {
     let (tenant, name) = (&step.restore.tenant, &step.progress.bucket);
     let subject = t::bucket_history(tenant, name);
     let range =
@@ -34,6 +37,7 @@ pub(super) fn without_authors(
     let mut has_undone_any = false;
     let mut rewind = Rewind::default();
     let mut kept_rules = Vec::new();
+    let mut of_authors = None;
     let is_of_authors = |origin: wire::RuleOrigin| step.authors.undo(origin.author, origin.set_ms, true);
     let own_detail = event_of(tx, step).detail;
     for (_, value) in rows {
@@ -58,6 +62,9 @@ pub(super) fn without_authors(
         if let Some(settings) = wanted.settings.as_mut().filter(|_| !kept_rules.is_empty()) {
             retain_rules(settings, |_, origin| !is_of_authors(origin));
         }
+        if is_undone && before.row.is_none() && wanted.row.is_some() {
+            of_authors.get_or_insert_with(|| wanted.clone());
+        }
         rewind_bucket(&mut rewind, &mut kept_rules, &mut wanted, [&before, &after]);
         has_undone_any |= is_undone;
         after = before;
@@ -70,11 +77,13 @@ pub(super) fn without_authors(
         wanted = BucketState { row: first.bucket, settings: first.settings };
     }
     // A rule may be older than the history, since it may wait for weeks before it deletes.
-    if let Some(settings) = &mut wanted.settings {
-        retain_rules(settings, |_, origin| !is_of_authors(origin));
+    for bucket in of_authors.iter_mut().chain([&mut wanted]) {
+        if let Some(settings) = &mut bucket.settings {
+            retain_rules(settings, |_, origin| !is_of_authors(origin));
+        }
+        bucket.settings.take_if(|settings| *settings == BucketSettings::default());
     }
-    wanted.settings.take_if(|settings| *settings == BucketSettings::default());
-    Ok((wanted != present).then_some(wanted))
+    Ok(Rewound { wanted: (wanted != present).then_some(wanted), of_authors })
 }
 
 /// `kept_rules` has the expiry rules that newer changes of others have added or removed.

@@ -18,7 +18,7 @@ use super::{Step, raise, review};
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
-use crate::features::restore::buckets::bucket_for;
+use crate::features::restore::buckets::{bucket_for, recreate_bucket_of_authors};
 use crate::globals::bounds::work_of;
 use crate::guards::GuardLayer;
 use crate::versions::ObjectEntry;
@@ -311,12 +311,9 @@ fn mend(
     found: &Found,
     share: Share,
 ) -> Result<()> {
-    // Others have deleted the bucket since.
-    if present_bucket(state, step).is_none() {
-        return Ok(());
-    }
+    let has_bucket = present_bucket(state, step).is_some();
     if share.has_added {
-        return remove(state, tx, step, undo, found);
+        return if has_bucket { remove(state, tx, step, undo, found) } else { Ok(()) };
     }
     let row = &found.row;
     let has_removed = share.has_removed;
@@ -324,6 +321,10 @@ fn mend(
     let returns =
         row.version == undo.wanted || row.version == undo.returning_null || (has_removed && row.named);
     if found.is_deleted() && !returns {
+        return Ok(());
+    }
+    // A bucket that others have deleted stays deleted.
+    if !has_bucket && !recreate_bucket_of_authors(state, tx, step)? {
         return Ok(());
     }
     let bucket = bucket_for(state, tx, step, row.named || row.is_marker)?;
