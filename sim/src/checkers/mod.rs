@@ -590,13 +590,13 @@ impl Watchers {
         recoding::check(cluster, latest, &disks, self.samples);
         // A run with episodes has many more samples than others, and these checks take most of their time.
         if !cluster.plan.focus.has_episodes {
-            self.check_copies(cluster, latest, &disks);
+            self.check_beyond_shards(cluster, latest, &disks);
         }
         self.samples += 1;
     }
 
-    /// The checks of tenants and clocks, and those that run production code on copies.
-    fn check_copies(&mut self, cluster: &Cluster, latest: &Metadata, disks: &oracle::Disks) {
+    /// The checks of tenants, clocks and plans, and those that open copies of disks.
+    fn check_beyond_shards(&mut self, cluster: &Cluster, latest: &Metadata, disks: &oracle::Disks) {
         charges::check(cluster, latest);
         plans::check(cluster, latest, self.samples);
         if self.samples.is_multiple_of(PLANNERS) {

@@ -188,6 +188,7 @@ pub fn plan_of(options: &RunOptions) -> Plan {
         recipe.adjust(&mut plan);
         if plan.focus.has_episodes {
             episodes::adapt(&mut plan);
+            plan.faults.retain(|class, _| !options.without.contains(class));
         }
     } else if !plan.focus.is_alone && !plan.has(LyingMeta) {
         needs::provide(&mut plan);

@@ -164,7 +164,7 @@ impl<'a> Operator<'a> {
             }
         }
         // A second place has only new backups, and the first one often lags behind it. The older one counts.
-        let has_place = !oracle::metadata(cluster)?.machine.upkeep().backup_places.is_empty();
+        let has_place = !latest.machine.upkeep().backup_places.is_empty();
         if !has_place || cluster.faults.is_calm() || draws.chance(BACKUP_PPM) {
             note_backups(cluster, &admin).await?;
         }
