@@ -359,6 +359,25 @@ fn substitutes_come_and_go() {
     cluster.verify();
 }
 
+/// The absent disks of a substitute group have the only shards, so none of its slots moves to the rack that is back.
+#[test]
+fn an_unreadable_substitute_stays() {
+    let mut cluster = Cluster::with_racks(3);
+    cluster.set_node(3, Health::Down);
+    let put = cluster.extents("a", &[100_000]).unwrap();
+    let group = put.extents[0].group;
+    cluster.commit(put);
+    cluster.set_node(3, Health::Up);
+    for (health, moves) in [(Health::Down, false), (Health::Up, true)] {
+        cluster.set_node(1, health);
+        cluster.set_node(2, health);
+        let view = cluster.pending.over(&cluster.kv);
+        let actions = Healer::new().next(&cluster.state, &view, Timestamp::ZERO, &DiskConditions::default());
+        let is_of_group = |action: &Action| matches!(action, Action::MoveSlot(to) if to.group == group);
+        assert_eq!(actions.unwrap().iter().any(is_of_group), moves, "{health}");
+    }
+}
+
 /// An object of unknown size may need substitutes of both kinds. They are requested one after another.
 #[test]
 fn both_kinds_of_substitutes() {
@@ -568,7 +587,11 @@ fn slots_leave_full_disks() {
     let next = |cluster: &Cluster, full: &[u32]| {
         let conditions = DiskConditions {
             fills: closed(&[full, &[from.0]].concat()),
-            without_room: slots.iter().map(|slot| (slot.disk, group)).collect(),
+            // A report may also name a group that the map no longer has.
+            without_room: slots
+                .iter()
+                .flat_map(|it| [(it.disk, group), (it.disk, proto::GroupId(999))])
+                .collect(),
             ..DiskConditions::default()
         };
         let view = cluster.pending.over(&cluster.kv);

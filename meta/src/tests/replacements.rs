@@ -312,3 +312,16 @@ fn the_worst_of_many_come_first() {
     }
     assert_eq!(worst.difference(&moved).count(), 0, "{worst:?} {moved:?}");
 }
+
+/// A round proposes no more moves than its limit, however many slots are lost.
+#[test]
+fn a_round_keeps_its_limit() {
+    let mut cluster = Cluster::with_racks(4);
+    cluster.set_node(1, Health::Down);
+    let out = DiskConditions { out: [1, 2].map(proto::DiskId).into(), ..DiskConditions::default() };
+    for moves_max in 0..3 {
+        let mut healer = Healer::with_limits(crate::options::RoundLimits { moves_max, ..Default::default() });
+        let actions = healer.next(&cluster.state, &cluster.pending.over(&cluster.kv), Timestamp::ZERO, &out);
+        assert_eq!(actions.unwrap().len(), moves_max);
+    }
+}

@@ -371,6 +371,18 @@ mod tests {
         assert!(scheduler.without_room().is_empty());
     }
 
+    /// A drop needs no other disk, even if its own has no room for the record of the deletion.
+    #[test]
+    fn drops_move_no_slot() {
+        let mut scheduler = RepairScheduler::new(LIMITS);
+        let (disk, group, slot) = (DiskId(1), GroupId(1), SlotIndex(0));
+        let job = Job::Drop { disk, group, slot, extent: None, epoch: Epoch(1) };
+        for failures in 1..=5 {
+            assert_eq!(scheduler.done(&job, Some(ErrorCode::DiskFull), Monotonic::default()), failures);
+        }
+        assert!(scheduler.without_room().is_empty());
+    }
+
     /// A job that fails waits longer each time, the others go on, and a success resets the back-off.
     #[test]
     fn failures_wait() {

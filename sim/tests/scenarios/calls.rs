@@ -14,11 +14,17 @@ pub(crate) struct Calls {
     /// The name, the caller, the time and the receiver of each call.
     seen: Lock<Vec<(&'static str, HostId, Duration, HostId)>>,
     broken: Lock<Option<(&'static str, HostId)>>,
+    broken_once: Lock<Option<(&'static str, HostId)>>,
 }
 
 impl Calls {
     pub(crate) fn watch(world: &World) -> Arc<Self> {
-        let calls = Arc::new(Self { world: world.clone(), seen: Lock::default(), broken: Lock::default() });
+        let calls = Arc::new(Self {
+            world: world.clone(),
+            seen: Lock::default(),
+            broken: Lock::default(),
+            broken_once: Lock::default(),
+        });
         world.network().set_tap(Some(calls.clone()));
         calls
     }
@@ -37,17 +43,27 @@ impl Calls {
     pub(crate) fn break_only(&self, call: Option<(&'static str, HostId)>) {
         *self.broken.lock() = call;
     }
+
+    /// The next such call of this host fails.
+    pub(crate) fn break_next(&self, call: (&'static str, HostId)) {
+        *self.broken_once.lock() = Some(call);
+    }
+}
+
+/// The request, if the message is the header of one.
+pub(crate) fn request_of(sent: Sent<'_>) -> Option<wire::Request> {
+    if !sent.opener || sent.index > 0 {
+        return None;
+    }
+    frame::decode(sent.bytes.slice(frame::LENGTH_BYTES..)).ok()
 }
 
 impl Tap for Calls {
     fn message(&self, sent: Sent<'_>) -> Verdict {
-        if !sent.opener || sent.index > 0 {
-            return Verdict::Pass;
-        }
-        let request = frame::decode::<wire::Request>(sent.bytes.slice(frame::LENGTH_BYTES..));
-        let Some(call) = request.ok().and_then(|request| request.call) else { return Verdict::Pass };
+        let Some(call) = request_of(sent).and_then(|request| request.call) else { return Verdict::Pass };
         let name = calls::rule(&call).name;
         self.seen.lock().push((name, sent.from, self.world.now(), sent.to));
-        if *self.broken.lock() == Some((name, sent.from)) { Verdict::Reset } else { Verdict::Pass }
+        let is_next = self.broken_once.lock().take_if(|call| *call == (name, sent.from)).is_some();
+        if is_next || *self.broken.lock() == Some((name, sent.from)) { Verdict::Reset } else { Verdict::Pass }
     }
 }

@@ -6,6 +6,7 @@ mod calls;
 mod catch_up;
 mod copied_disks;
 mod disasters;
+mod doubtful;
 mod fairness;
 mod governance;
 mod import;

@@ -3,11 +3,12 @@
 use bytes::Bytes;
 use client::Admin;
 use proto::limits::DAY_MS;
-use proto::{DiskId, ErrorCode, ShardName, SlotIndex, StripeIndex, TenantTag, Timestamp, wire};
+use proto::{DiskId, ErrorCode, ExtentId, ShardName, SlotIndex, StripeIndex, TenantTag, Timestamp, wire};
 use sim::world::cluster::{Cluster, TENANT};
 use sim::world::oracle;
 use simhost::{Death, SimEnv};
 
+use crate::calls::Calls;
 use crate::scenario;
 use crate::small::*;
 
@@ -30,8 +31,15 @@ fn shard(cluster: &Cluster, slot: u8) -> (ShardName, DiskId) {
 
 /// Returns the reason of a refusal.
 async fn offer(cluster: &Cluster, admin: &Admin<SimEnv>, slot: u8, byte: u8) -> Result<(), String> {
-    let (name, disk) = shard(cluster, slot);
-    let bytes = Bytes::from(vec![byte; SHARD_BYTES]);
+    offer_as(cluster, admin, shard(cluster, slot), vec![byte; SHARD_BYTES].into()).await
+}
+
+async fn offer_as(
+    cluster: &Cluster,
+    admin: &Admin<SimEnv>,
+    (name, disk): (ShardName, DiskId),
+    bytes: Bytes,
+) -> Result<(), String> {
     let write = wire::WriteShard {
         shard: Some(name.into()),
         disk: disk.0,
@@ -50,15 +58,6 @@ async fn offer(cluster: &Cluster, admin: &Admin<SimEnv>, slot: u8, byte: u8) -> 
     }
 }
 
-async fn is_right(cluster: &Cluster) -> bool {
-    let mut stream = bucket(cluster).await.get(&"a".parse().unwrap(), Default::default()).await.unwrap();
-    let mut bytes = Vec::new();
-    while let Ok(Some(piece)) = stream.next().await {
-        bytes.extend_from_slice(&piece);
-    }
-    bytes == [RIGHT; 2 * SHARD_BYTES]
-}
-
 /// Neither a whole shard nor one that the cluster can rebuild takes other bytes.
 #[test]
 fn no_offer_changes_a_readable_stripe() {
@@ -68,7 +67,7 @@ fn no_offer_changes_a_readable_stripe() {
         assert_eq!(offer(cluster, &thief, 0, FORGED).await, Err("conflict".to_owned()));
         damage(cluster, shard(cluster, 0));
         assert_eq!(offer(cluster, &thief, 0, FORGED).await, Err("conflict".to_owned()));
-        assert!(is_right(cluster).await);
+        assert!(is_readable(cluster, "a", 1).await);
     });
 }
 
@@ -80,7 +79,7 @@ fn a_lost_stripe_takes_only_its_own_bytes() {
         world.sleep(5 * SECOND).await;
         damage(cluster, shard(cluster, 0));
         damage(cluster, shard(cluster, 1));
-        assert!(!is_right(cluster).await);
+        assert!(!is_readable(cluster, "a", 1).await);
 
         let earlier = connect(cluster, "operator/thief", 8 * DAY_MS).await;
         assert!(offer(cluster, &earlier, 0, RIGHT).await.unwrap_err().contains("last 7 days"));
@@ -93,6 +92,44 @@ fn a_lost_stripe_takes_only_its_own_bytes() {
         assert!(offer(cluster, &operator, 0, FORGED).await.is_err());
         world.sleep(150 * SECOND).await;
         offer(cluster, &operator, 0, RIGHT).await.unwrap();
-        assert!(is_right(cluster).await);
+        assert!(is_readable(cluster, "a", 1).await);
+    });
+}
+
+/// An offer has to name a shard of a stored extent, and to have its length.
+#[test]
+fn an_offer_adds_no_shard_that_no_version_has() {
+    scenario(plan(3), async |cluster, _| {
+        put(cluster, "a", 1).await;
+        let operator = connect(cluster, "operator/carol", 0).await;
+        let (name, disk) = shard(cluster, 0);
+        for (name, length, refusal) in [
+            (
+                ShardName { extent: ExtentId(name.extent.0 + 1), ..name },
+                SHARD_BYTES,
+                "no version has this extent",
+            ),
+            (ShardName { stripe: StripeIndex(1), ..name }, SHARD_BYTES, "no shard of this length"),
+            (name, SHARD_BYTES / 2, "no shard of this length"),
+        ] {
+            let error =
+                offer_as(cluster, &operator, (name, disk), vec![RIGHT; length].into()).await.unwrap_err();
+            assert!(error.contains(refusal), "{name}: {error}");
+        }
+    });
+}
+
+/// A stripe is not lost because one read has failed. The node finds its shards at the second look, and reconstructs its own from them.
+#[test]
+fn a_failed_read_makes_no_offer_the_last_source() {
+    scenario(plan(3), async |cluster, world| {
+        put(cluster, "a", 1).await;
+        let operator = connect(cluster, "operator/carol", 0).await;
+        let (calls, damaged) = (Calls::watch(world), shard(cluster, 0));
+        let host = node_of(cluster, damaged.1).process.host().id();
+        damage(cluster, damaged);
+        calls.break_next(("read-shard", host));
+        offer(cluster, &operator, 0, RIGHT).await.unwrap();
+        assert!(has(cluster, damaged) && calls.times("read-shard", host).len() > 4);
     });
 }

@@ -20,9 +20,11 @@ use sim::checkers::recoding::salvage;
 use sim::world::cluster::{BUCKET, Cluster, PROFILE, TENANT};
 use sim::world::oracle;
 use sim::world::plan::{NodePlan, Plan};
+use simhost::kv::KvDamage;
 use simhost::net::{Link, Sent, Tap, Verdict};
 use simhost::{Death, HostId, SimEnv};
 
+use super::calls::request_of;
 use super::{restores, scenario, scenario_at, small};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -553,5 +555,110 @@ fn postponed_orphans_are_found_again() {
         assert_eq!(new_shards(cluster), before);
         world.sleep(60 * SECOND).await;
         assert_eq!(new_shards(cluster), 2 * 5);
+    });
+}
+
+/// Operators approve a weaker code for one bucket. The extent that a copy in another bucket shares keeps its code, and the task says so.
+#[test]
+fn a_weaker_code_spares_the_copies_in_other_buckets() {
+    scenario(plan(64 << 20), async |cluster, world| {
+        let bucket = fill(cluster, [STRIPE, 2 * STRIPE]).await;
+        let tenant = cluster.operator().await.unwrap().tenant(TENANT.parse().unwrap());
+        tenant.create_bucket(&"copies".parse().unwrap(), &PROFILE.parse().unwrap()).await.unwrap();
+        let key = STRIPE.to_string().parse().unwrap();
+        let copies = tenant.bucket("copies".parse().unwrap());
+        copies.copy_object(&key, (&bucket, &key, None), Default::default()).await.unwrap();
+
+        let admin = cluster.admin().await.unwrap();
+        let weak =
+            wire::CreateProfile { name: "weak".into(), k: 2, m: 1, min_durable: 0, ..cluster.profile() };
+        admin.create_profile(weak).await.unwrap();
+        let order = wire::Recode {
+            tenant: TENANT.into(),
+            bucket: BUCKET.into(),
+            to: "weak".into(),
+            may_weaken: true,
+            ..Default::default()
+        };
+        let request = admin.request_change(Change::Recode(order)).await.unwrap().request;
+        let bob = world.add_host("bob", "operator/bob".parse().unwrap()).boot();
+        let bob =
+            client::Cluster::connect(bob, client::Options::new(cluster.meta_addresses())).await.unwrap();
+        bob.admin().sign_change(request).await.unwrap();
+
+        world.sleep(5 * SECOND).await;
+        assert_eq!(waits(cluster, "running puts", true).await.slots_done, 1);
+        end_leases(cluster).await;
+        let task = admin.tasks().await.unwrap().tasks.remove(0);
+        assert_eq!(
+            (task.state(), &task.reason[..]),
+            (wire::TaskState::Done, "extents that keep their stronger code: 1")
+        );
+        assert_eq!((old_shards(cluster), new_shards(cluster)), (6, 4 * 3));
+    });
+}
+
+/// A bucket has only one former profile. So one that operators have just switched gets the profile of a recoding after the running puts.
+#[test]
+fn a_recoding_waits_for_an_earlier_switch() {
+    scenario(plan(64 << 20), async |cluster, _| {
+        let admin = cluster.admin().await.unwrap();
+        for (name, k) in [("second", 3), ("third", 2)] {
+            let profile = wire::CreateProfile { name: name.into(), k, min_durable: 0, ..cluster.profile() };
+            admin.create_profile(profile).await.unwrap();
+        }
+        let names = (TENANT.parse().unwrap(), BUCKET.parse().unwrap());
+        admin.set_bucket_profile(&names.0, &names.1, &"second".parse().unwrap()).await.unwrap();
+        let order = wire::Recode { from: "second".into(), to: "third".into(), ..Default::default() };
+        admin.request_change(Change::Recode(order)).await.unwrap();
+        let has_profile = |name: &str| {
+            let machine = small::metadata(cluster).machine;
+            machine.bucket(TENANT, BUCKET).unwrap().profile
+                == machine.map().profile_named(name).unwrap().id().0
+        };
+        waits(cluster, "running puts", true).await;
+        assert!(has_profile("second"));
+        end_leases(cluster).await;
+        assert!(has_profile("third"));
+    });
+}
+
+/// The leader can no longer read its rows in the middle of a recoding. It releases nothing, and the next leader goes on.
+#[test]
+fn a_recoding_outlasts_the_store_of_its_leader() {
+    scenario(plan(64 << 20), async |cluster, world| {
+        fill(cluster, [STRIPE]).await;
+        begin(cluster).await;
+        waits(cluster, "has made a backup", false).await;
+        let (leader, _) = super::leader_and_followers(cluster);
+        leader.process.host().kvs().damage("raft", KvDamage::Rows);
+        world.sleep(5 * SECOND).await;
+        assert_eq!(old_shards(cluster), 6);
+        leader.process.kill(Death::Process, 600 * SECOND);
+        assert_eq!(waits(cluster, "has made a backup", false).await.slots_done, 1);
+    });
+}
+
+/// Makes the successors of each job one byte longer than their old extent.
+struct WrongLengths;
+
+impl Tap for WrongLengths {
+    fn message(&self, sent: Sent<'_>) -> Verdict {
+        let Some(mut request) = request_of(sent) else { return Verdict::Pass };
+        let Some(Call::RecodeExtents(job)) = &mut request.call else { return Verdict::Pass };
+        job.swaps[0].new[0].length += 1;
+        Verdict::Replace(frame::encode(&request).unwrap())
+    }
+}
+
+/// A node writes and signs nothing for a leader whose lengths do not add up.
+#[test]
+fn a_node_refuses_a_job_with_wrong_lengths() {
+    scenario(plan(64 << 20), async |cluster, world| {
+        fill(cluster, [STRIPE]).await;
+        world.network().set_tap(Some(Arc::new(WrongLengths)));
+        begin(cluster).await;
+        assert_eq!(waits(cluster, "whose lengths add up", true).await.slots_done, 0);
+        assert_eq!(new_shards(cluster), 0);
     });
 }

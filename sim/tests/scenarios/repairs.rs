@@ -5,6 +5,7 @@ use placement::SlotState;
 use proto::wire::command::Action;
 use proto::{ByteSize, ShardName, SlotIndex, wire};
 use sim::world::cluster::Cluster;
+use simhost::kv::KvDamage;
 
 use crate::calls::Calls;
 use crate::scenario;
@@ -170,5 +171,45 @@ fn a_short_put_is_written_again_after_a_move() {
         let calls = Calls::watch(world);
         assert_eq!(put().await.unwrap().slots_missing, 0);
         assert_eq!(calls.received("commit-object", cluster.metas()[0].process.host().id()), 2);
+    });
+}
+
+/// A node that the leader takes for dead loses its new slot, while it goes on copying. It gives the copy up when it gets the new map.
+#[test]
+fn a_rebuild_ends_when_its_slot_has_left() {
+    let mut plan = plan(4);
+    plan.tunables.out_after = plan.tunables.down_after + SECOND;
+    scenario(plan, async |cluster, world| {
+        put(cluster, "a", 80).await;
+        let limits = wire::NodeLimits { move_bytes_per_s: Some(SHARD_BYTES as u64), ..Default::default() };
+        cluster.admin().await.unwrap().set_node_limits(Some(limits)).await.unwrap();
+        world.sleep(3 * SECOND).await;
+        let (calls, (shard, from)) = (Calls::watch(world), first_shard(&extent(cluster)));
+        let to = spare_disk(cluster);
+        move_slot(cluster, to).await;
+        until(cluster, || has(cluster, (shard, to))).await;
+        calls.break_only(Some(("heartbeat", node_of(cluster, to).process.host().id())));
+        until(cluster, || extent(cluster).group.slots[0].disk == from).await;
+        calls.break_only(None);
+        world.sleep(120 * SECOND).await;
+        assert!(is_moved(cluster) && has(cluster, (shard, from)) && !has(cluster, (shard, to)));
+    });
+}
+
+/// A node needs neither the store of its voters nor that of its scrubs to drop garbage, so their damage keeps no disk full.
+#[test]
+fn drops_need_no_store_but_the_index() {
+    scenario(plan(3), async |cluster, world| {
+        put(cluster, "a", 1).await;
+        let shard = first_shard(&extent(cluster));
+        let node = node_of(cluster, shard.1);
+        for store in ["voters", "scrub"] {
+            node.process.host().kvs().damage(store, KvDamage::Root);
+        }
+        node.process.kill(simhost::Death::Process, SECOND);
+        world.sleep(30 * SECOND).await;
+        put(cluster, "a", 1).await;
+        sim::faults::leap(cluster);
+        until(cluster, || !has(cluster, shard)).await;
     });
 }

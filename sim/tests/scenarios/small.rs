@@ -42,6 +42,16 @@ pub(crate) async fn put(cluster: &Cluster, key: &str, stripes: usize) {
     bucket.put(&key.parse().unwrap(), bytes, client::PutOptions::default()).await.unwrap();
 }
 
+/// Whether a get returns the object of [`put`].
+pub(crate) async fn is_readable(cluster: &Cluster, key: &str, stripes: usize) -> bool {
+    let mut stream = bucket(cluster).await.get(&key.parse().unwrap(), Default::default()).await.unwrap();
+    let mut bytes = Vec::new();
+    while let Ok(Some(piece)) = stream.next().await {
+        bytes.extend_from_slice(&piece);
+    }
+    bytes == vec![7; stripes * 2 * SHARD_BYTES]
+}
+
 pub(crate) fn metadata(cluster: &Cluster) -> Metadata {
     oracle::latest(cluster).unwrap()
 }

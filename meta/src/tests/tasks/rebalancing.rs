@@ -108,3 +108,15 @@ fn unheard_disks_are_not_empty() {
     liveness.heard(map, node, Incarnation(1), Monotonic::default(), vec![report]).unwrap();
     assert_eq!((used(&liveness), liveness.unheard_disks(map).count()), (5 << 30, 7));
 }
+
+/// A garbage row that cannot be read may name the target of a move. So the round fails, and moves nothing.
+#[test]
+fn a_damaged_row_stops_the_moves() {
+    let mut cluster = uneven();
+    cluster.flush();
+    for group in cluster.state.map().groups().keys() {
+        let key = tables::extent_key(*group, proto::ExtentId(0));
+        cluster.kv.tables.entry(tables::GARBAGE).or_default().insert(key, Bytes::from_static(&[0xff]));
+    }
+    assert!(Healer::new().next(&cluster.state, &cluster.kv, Timestamp::ZERO, &conditions()).is_err());
+}

@@ -2,13 +2,14 @@
 
 use placement::to_placement;
 use proto::GroupId;
-use proto::limits::{DAY_MS, HOUR_MS, RECODE_KEEP_MS};
+use proto::limits::{DAY_MS, HOUR_MS, RECODE_KEEP_MS, WORK_PAGE_MAX};
 use proto::prost::Message;
 use wire::change_request::Change;
 
 use super::cluster::protection::{sign, signature};
 use super::*;
 use crate::checks::snapshot::Comparison;
+use crate::features::recode::check_recode;
 use crate::guards::drops::confirm_drops;
 use crate::map::forwarding::key_of;
 use crate::map::swaps;
@@ -511,4 +512,100 @@ fn drops_that_need_an_absent_voter_hide_no_others() {
     assert!(offered(1).len() < plain.len(), "one request has read all rows");
     assert_eq!(offered(20), plain);
     assert!(!cluster.take(1, 9).drops.is_empty());
+}
+
+impl Cluster {
+    /// Expects that a signature does not carry out the change, and that the reason has this part.
+    fn refuses_change(&mut self, change: Change, code: ErrorCode, part: &str) {
+        let request = self.request(change);
+        self.refused(Action::SignChange(sign(&request, "operator/alice")), code, part);
+    }
+}
+
+#[test]
+fn wrong_orders_are_refused() {
+    use ErrorCode::{InvalidRequest, NoSuchProfile};
+    let (mut cluster, _) = recoding();
+    let of_both = wire::Recode { tenant: "t".into(), bucket: "b".into(), ..order("rs-2-1", "wide") };
+    // Nobody can sign this order, but operators can ask for its plan.
+    let refusal = check_recode(&cluster.state, &of_both).unwrap_err().to_string();
+    assert!(refusal.contains("name one of them"), "{refusal}");
+    cluster.refuses_change(Change::Recode(order("gone", "wide")), NoSuchProfile, "profile ls");
+    cluster.refuses_change(Change::Recode(order("wide", "wide")), InvalidRequest, "name another one");
+}
+
+#[test]
+fn a_single_node_recodes_nothing() {
+    let mut cluster = Cluster::empty();
+    cluster.done(Action::FoundCluster(wire::FoundCluster { cluster_id: vec![7; 16].into(), level: 0 }));
+    cluster.done(Action::RegisterNode(register(1, 1)));
+    for name in ["old", "new"] {
+        let Action::CreateProfile(base) = cluster.profile(name) else { unreachable!() };
+        let failure_domain = wire::Domain::Disk.into();
+        cluster.done(Action::CreateProfile(wire::CreateProfile {
+            k: 1,
+            min_durable: 0,
+            failure_domain,
+            ..base
+        }));
+    }
+    let mut cluster = Cluster::with_protection(cluster);
+    cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: 4 }));
+    cluster.refuses_change(
+        Change::Recode(order("old", "new")),
+        ErrorCode::InvalidRequest,
+        "a second storage node",
+    );
+}
+
+/// Recodings leave room for other tasks, and their corrected times fit into one row.
+#[test]
+fn recodings_and_their_corrections_are_bounded() {
+    let (mut cluster, old) = recoding();
+    cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: 5 }));
+    cluster.swap(&old, "wide");
+    cluster.set_recoding(wire::TaskState::Cancelled);
+    let of_bucket = |number: u32| {
+        Change::Recode(wire::Recode { tenant: "t".into(), bucket: format!("b{number}"), ..order("", "wide") })
+    };
+    for number in 0..=64 {
+        let create = cluster.bucket(&format!("b{number}"), "rs-2-1");
+        cluster.done(create);
+    }
+    for number in 0..64 {
+        cluster.ask_for(of_bucket(number));
+    }
+    cluster.refuses_change(of_bucket(64), ErrorCode::InvalidRequest, "64 recodings run at once");
+
+    let keep_newest = |cluster: &Cluster| {
+        Change::KeepOld(wire::KeepOld { task: cluster.state.totals.next_task - 1, keep_ms: RECODE_KEEP_MS })
+    };
+    for _ in 0..256 {
+        cluster.ask_for(keep_newest(&cluster));
+        cluster.set_recoding(wire::TaskState::Cancelled);
+        cluster.ask_for(of_bucket(64));
+    }
+    cluster.refuses_change(keep_newest(&cluster), ErrorCode::InvalidRequest, "have a corrected time already");
+}
+
+/// Two nodes have signed the same successor for two extents. The second swap would give the bytes of one object to another.
+#[test]
+fn a_successor_is_used_once() {
+    let (mut cluster, first) = recoding();
+    let wire::ExtentName { group, extent } = cluster.store("b", LENGTH);
+    let (taken, _) = cluster.swap(&first, "wide");
+    let mut swaps = cluster.statement(&wire::ExtentRef { id: extent, group, length: LENGTH }, "wide");
+    swaps.swaps[0].new = taken;
+    cluster.refused(signed(&swaps), ErrorCode::InvalidRequest, "was committed before");
+}
+
+#[test]
+fn a_question_about_drops_is_bounded() {
+    let (mut cluster, old) = recoding();
+    let rows = cluster.all_rows();
+    let ask = |count| {
+        confirm_drops(&cluster.state, &rows, &wire::ConfirmDrops { extents: vec![name(&old); count] })
+    };
+    assert_eq!(ask(WORK_PAGE_MAX).unwrap().stripes_needed.len(), WORK_PAGE_MAX);
+    assert!(ask(WORK_PAGE_MAX + 1).is_err());
 }

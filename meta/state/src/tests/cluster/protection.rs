@@ -27,7 +27,11 @@ pub(crate) fn sign(request: &Bytes, signer: &str) -> wire::SignChange {
 impl Cluster {
     /// A cluster with three voters, and a grace of three days.
     pub(crate) fn protected() -> Self {
-        let mut cluster = Self::with_racks(4);
+        Self::with_protection(Self::with_racks(4))
+    }
+
+    /// Gives another cluster the voters and the grace of [`protected`](Self::protected).
+    pub(crate) fn with_protection(mut cluster: Self) -> Self {
         cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: Level::PROTECTION.number() }));
         cluster.done(Action::BeginProtection(wire::BeginProtection {
             grant_key: "key".into(),
