@@ -108,6 +108,8 @@ pub struct RoundLimits {
     pub crowded_slots_max: usize,
     /// The groups below policy that it checks.
     pub illegal_groups_max: usize,
+    /// After this time without any move to begin, a rebalance ends in any case.
+    pub rebalance_idle_max: Duration,
 }
 
 impl Default for RoundLimits {
@@ -119,6 +121,7 @@ impl Default for RoundLimits {
             drain_tries_max: 64,
             crowded_slots_max: 64,
             illegal_groups_max: 256,
+            rebalance_idle_max: Duration::from_mins(10),
         }
     }
 }

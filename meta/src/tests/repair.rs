@@ -92,6 +92,19 @@ fn drops() {
     cluster.verify();
 }
 
+/// The store has lost a garbage row that memory still counts. The search ends with the rows of its group, and offers the other drop.
+#[test]
+fn a_lost_garbage_row_stops_no_search() {
+    let mut cluster = Cluster::with_racks(3);
+    let put = cluster.extents("k", &[100_000, 5_000_000]).unwrap();
+    cluster.commit(put);
+    let over = cluster.inline("k", b"abc");
+    cluster.commit(over);
+    cluster.flush();
+    cluster.kv.tables.get_mut(tables::GARBAGE).unwrap().pop_first().unwrap();
+    assert_eq!(cluster.take(1, 0).drops.len(), 1);
+}
+
 /// Reports with invalid items, or with too many items, are refused as a whole.
 #[test]
 fn wrong_reports() {

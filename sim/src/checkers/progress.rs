@@ -75,6 +75,7 @@ impl Situation<'_> {
             }
         }
         self.check_drains()?;
+        self.check_rebalance()?;
         self.check_garbage()?;
         self.check_orphans()?;
         if self.is_sound() {
@@ -285,6 +286,17 @@ impl Situation<'_> {
                 garbage.iter().flat_map(|(.., row)| &row.slots).any(|it| is_its_disk(DiskId(it.disk)));
             let is_drain = matches!(task.kind(), TaskKind::DrainDisk | TaskKind::FailDisk);
             ensure!(!is_drain || has_slots || has_garbage, "a task with empty disks goes on: {task:?}");
+        }
+        Ok(())
+    }
+
+    /// A rebalance that has no move under way begins one, or ends. It waits for no disk for ever.
+    fn check_rebalance(&self) -> Checked {
+        let machine = &self.latest.machine;
+        for task in machine.task_rows().active() {
+            let is_running = task.kind() == TaskKind::Rebalance && task.state() == TaskState::Running;
+            let has_moves = machine.work().moving(TaskId(task.id)) > 0;
+            ensure!(!is_running || has_moves, "a rebalance without moves goes on: {task:?}");
         }
         Ok(())
     }

@@ -18,7 +18,10 @@ use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
 use crate::world::traps::step::{DiskWork, Step};
 use crate::world::traps::{Aim, Blow, RETRY_TIME, Strike, Trap};
+use crate::world::verdict::Checked;
 
+/// The number of a trap that is set after the last fault.
+const AFTER_FAULTS: u64 = u64::MAX;
 /// The longest time that a trap waits for its call.
 const WAITING_MAX: Duration = Duration::from_secs(20);
 /// The most calls that pass before a strike.
@@ -301,6 +304,8 @@ enum Change {
     /// A slot of the group moves.
     Epoch(GroupId),
     Leader(MetaId),
+    /// The leader hands over to this voter, and then leads again.
+    Term(MetaId),
 }
 
 impl Change {
@@ -309,11 +314,8 @@ impl Change {
         match fault.draws.below(8) {
             // Checkers rely on it that slots leave working disks without a task only in runs with such a class.
             0..=3 if cluster.plan.has(FaultClass::MoveSlots) => strike.group.map(Self::Epoch),
-            4 => {
-                let mut others = metas::voters(cluster);
-                others.remove(&cluster.leader()?.id);
-                fault.pick(&Vec::from_iter(others)).map(Self::Leader)
-            }
+            4 => fault.pick(&followers(cluster)).map(Self::Leader),
+            5 => fault.pick(&followers(cluster)).map(Self::Term),
             _ => None,
         }
     }
@@ -333,9 +335,39 @@ impl Change {
                         admin.transfer_leader(to).await.ok();
                     }
                 }
+                Self::Term(via) => drop(lead_again(&cluster, via).await),
             }
             cluster.world.sleep(pause).await;
             active::end(&cluster, number);
         });
     }
+}
+
+/// The voters that do not lead.
+fn followers(cluster: &Cluster) -> Vec<MetaId> {
+    let Some(leader) = cluster.leader() else { return Vec::new() };
+    metas::voters(cluster).into_iter().filter(|id| *id != leader.id).collect()
+}
+
+/// The leader hands over to another voter, and gets a new term without a restart. It has to forget the work of its old term by itself.
+async fn lead_again(cluster: &Cluster, via: MetaId) -> Checked {
+    let leader = cluster.leader().ok_or("no server leads")?.id;
+    let admin = cluster.admin().await?;
+    admin.transfer_leader(via).await?;
+    admin.transfer_leader(leader).await?;
+    cluster.world.probe("a leader was elected again while a call was held up");
+    Ok(())
+}
+
+/// Gives the leader a new term in the middle of the next job of a recoding, if one begins within `limit`.
+pub(crate) async fn interrupt_next_job(cluster: &Cluster, limit: Duration) {
+    let Some(&via) = followers(cluster).first() else { return };
+    let trap = Trap { aim: Aim::Request(Step::Recode), blow: Blow::Hold, passing: 0, retries: 0 };
+    let strike = cluster.traps.set(AFTER_FAULTS, trap);
+    tokio::select! {
+        biased;
+        _ = strike => drop(lead_again(cluster, via).await),
+        () = cluster.world.sleep(limit) => {}
+    }
+    cluster.traps.remove(&cluster.world, AFTER_FAULTS);
 }

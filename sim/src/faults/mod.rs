@@ -43,6 +43,7 @@ mod victims;
 mod wrong_disk;
 
 pub(crate) use admin::ask;
+pub(crate) use calls::interrupt_next_job;
 pub(crate) use calm::end_faults;
 pub use calm::{calm, leap};
 pub(crate) use damage::rot;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use client::Admin;
 use env::{KvRead, Order};
 use meta::state::db::tables;
+use proto::NodeId;
 use proto::wire::change_request::Change;
 use proto::wire::{self, TaskState};
 use simhost::{Death, SimEnv, Stream};
@@ -43,6 +44,8 @@ const TURNS_MAX: u32 = 2;
 const BUCKETS_PPM: u32 = 500_000;
 /// How long a node stays off after the leader has noticed that, when a last recoding begins.
 const OFF_TIME: Duration = Duration::from_secs(4);
+/// A slow put lasts long enough for the passes over all other data.
+const SLOW_PUT: Duration = Duration::from_secs(8);
 /// How often the operator replaces the backups of the first place at a look, in a million.
 const BACKUP_PPM: u32 = 500_000;
 /// The largest object of the stock.
@@ -325,38 +328,80 @@ async fn await_tasks(cluster: &Cluster) -> Checked {
     Ok(())
 }
 
-/// A task ends only an hour after its order, so no fault of the storm meets its end. Here the end meets an absent node, or the
-/// task is cancelled while it keeps old extents.
+/// The event that meets the last recoding of a run. A task ends only an hour after its order, so no fault of the storm meets its end.
+#[derive(Clone, Copy)]
+enum Finale {
+    /// Operators cancel the task while it keeps old extents.
+    Cancellation,
+    /// A node is off when the last pass begins.
+    NodeOff,
+    /// The leader is elected again in the middle of a job.
+    NewTerm,
+    /// A put with the old profile commits after the last regular pass, just before its lease ends.
+    SlowPut,
+}
+
 async fn last_recoding(cluster: &Cluster) -> Checked {
+    use Finale::{Cancellation, NewTerm, NodeOff, SlowPut};
     let operator = Operator::new(cluster, "last recoder").ok_or("the operator has no machine")?;
     let draws = operator.draws.fork("last");
     let latest = oracle::metadata(cluster)?;
     let Some(extent) = draws.pick(&latest.committed()).cloned() else { return Ok(()) };
-    let is_cancelled = cluster.plan.focus.has_episodes || draws.chance(400_000);
-    let disk = draws.pick(&extent.group.slots).and_then(|slot| DiskAt::of(cluster, &latest, slot.disk));
-    let node =
-        cluster.nodes().into_iter().find(|node| disk.as_ref().is_some_and(|disk| disk.node == node.id));
-    if let Some(node) = node.filter(|_| !is_cancelled) {
-        let noticed = cluster.plan.tunables.suspect_after + cluster.plan.tunables.node_heartbeat;
-        node.process.kill(Death::Process, noticed + OFF_TIME);
-        cluster.world.sleep(noticed).await;
-        cluster.world.probe("a recoding began its last pass while a node was off");
-    }
-    let admin = cluster.admin().await?;
-    for order in operator.next_orders(&latest) {
-        // An order may fail as during the faults, since the network has its usual errors.
-        operator.order(&admin, wire::Recode { keep_ms: millis(PAUSE), ..order }).await.ok();
-    }
-    cluster.world.sleep(PAUSE).await;
-    if is_cancelled {
-        let active = recodings(&oracle::metadata(cluster)?);
-        if cancel(&admin, &active).await.is_ok() && active.iter().any(|task| task.bytes_done > 0) {
-            cluster.world.probe("a recoding was cancelled for good");
-        }
+    // Episodes meet the ends of tasks with absent nodes by themselves.
+    let finales = if cluster.plan.focus.has_episodes {
+        [Cancellation, Cancellation, NewTerm, SlowPut]
     } else {
-        faults::leap(cluster);
+        [Cancellation, NodeOff, NodeOff, NewTerm]
+    };
+    let finale = finales[draws.index(finales.len())];
+    let admin = cluster.admin().await?;
+    let give_orders = async || {
+        for order in operator.next_orders(&latest) {
+            // An order may fail as during the faults, since the network has its usual errors.
+            operator.order(&admin, wire::Recode { keep_ms: millis(PAUSE), ..order }).await.ok();
+        }
+        cluster.world.sleep(PAUSE).await;
+    };
+    match finale {
+        Cancellation => {
+            give_orders().await;
+            let active = recodings(&oracle::metadata(cluster)?);
+            if cancel(&admin, &active).await.is_ok() && active.iter().any(|task| task.bytes_done > 0) {
+                cluster.world.probe("a recoding was cancelled for good");
+            }
+            return Ok(());
+        }
+        NodeOff => {
+            let slot = draws.pick(&extent.group.slots).ok_or("a group has no slots")?;
+            if let Some(at) = DiskAt::of(cluster, &latest, slot.disk) {
+                switch_off(cluster, at.node).await;
+            }
+            give_orders().await;
+        }
+        NewTerm => {
+            tokio::join!(biased; faults::interrupt_next_job(cluster, PAUSE), give_orders());
+        }
+        SlowPut => {
+            let recode_all = async {
+                give_orders().await;
+                cluster.world.sleep(SLOW_PUT).await;
+            };
+            if faults::late::put_around(cluster, &draws, recode_all).await {
+                cluster.world.probe("a put outlasted the passes of a recoding");
+            }
+        }
     }
+    faults::leap(cluster);
     Ok(())
+}
+
+/// Returns when the leader has noticed that the node is off.
+async fn switch_off(cluster: &Cluster, id: NodeId) {
+    let Some(node) = cluster.nodes().into_iter().find(|node| node.id == id) else { return };
+    let noticed = cluster.plan.tunables.suspect_after + cluster.plan.tunables.node_heartbeat;
+    node.process.kill(Death::Process, noticed + OFF_TIME);
+    cluster.world.sleep(noticed).await;
+    cluster.world.probe("a recoding began its last pass while a node was off");
 }
 
 /// A task may wait only for a reason that is true. Operators cancel it then.

@@ -330,6 +330,10 @@ impl Cluster {
                 options.recoding.stripes_max = tunables.recoded_stripes_max;
             }
         }
+        if self.plan.focus.has_episodes {
+            // The end of a rebalance that stands still then falls within an episode.
+            options.rounds.rebalance_idle_max = Duration::from_secs(25);
+        }
         options.expiry_every = EXPIRY_EVERY;
         options.follower_reads = tunables.follower_reads;
         options.page_bytes = tunables.page_bytes;

@@ -306,6 +306,8 @@ pub const ALL: &[(&str, &str)] = &[
         "the other stripes of a repair, a move or a recoding went on",
     ),
     ("the hints of a recoding were compared", "a salvage needs them to put the successors together"),
+    ("a put outlasted the passes of a recoding", "only the final pass could find its extent"),
+    ("a leader was elected again while a call was held up", "it had to forget the work of its old term"),
     ("a recoding was cancelled for good", "its old extents still had to be released"),
     (
         "a recoding began its last pass while a node was off",

@@ -23,8 +23,6 @@ use crate::planning::capacity::layout_of;
 
 /// No move begins while at least this many slots of a rebalance are under way.
 const UNDER_WAY_MAX: u64 = 64;
-/// After this time without any move to begin, a rebalance ends in any case.
-const IDLE_MAX: Duration = Duration::from_mins(10);
 /// Slots that leave one disk, or arrive at one disk, at a time. Moves of small slots take long not because of their bytes, but
 /// because all nodes must learn of each move.
 const PER_DISK: PerDisk = PerDisk { slots: 4, small_slots: 64, small_bytes: 1 << 30 };
@@ -82,7 +80,7 @@ impl Rebalancer {
         }
 
         let idle = conditions.at.since(*self.idle_since.get_or_insert(conditions.at));
-        if !self.is_done(round) && idle < IDLE_MAX {
+        if !self.is_done(round) && idle < round.limits.rebalance_idle_max {
             return Ok(None);
         }
         // A move also waits for a target that is away, although all disks of its group are up.

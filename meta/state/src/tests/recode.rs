@@ -9,7 +9,7 @@ use wire::change_request::Change;
 use super::cluster::protection::{sign, signature};
 use super::*;
 use crate::checks::snapshot::Comparison;
-use crate::features::recode::check_recode;
+use crate::features::recode::{check_recode, conversions};
 use crate::guards::drops::confirm_drops;
 use crate::map::forwarding::key_of;
 use crate::map::swaps;
@@ -608,4 +608,15 @@ fn a_question_about_drops_is_bounded() {
     };
     assert_eq!(ask(WORK_PAGE_MAX).unwrap().stripes_needed.len(), WORK_PAGE_MAX);
     assert!(ask(WORK_PAGE_MAX + 1).is_err());
+}
+
+/// A snapshot can invent a task, but not the signature of its order.
+#[test]
+fn a_task_without_its_signed_order_recodes_nothing() {
+    let (mut cluster, _) = recoding();
+    let mut rows = cluster.all_rows();
+    assert_eq!(conversions(&MetaState::load(&rows).unwrap()).count(), 1);
+    rows.tables.remove(tables::CHANGES).unwrap();
+    let forged = MetaState::load(&rows).unwrap();
+    assert_eq!((forged.task_rows().active().count(), conversions(&forged).count()), (1, 0));
 }

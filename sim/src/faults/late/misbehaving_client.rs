@@ -59,6 +59,21 @@ pub(crate) async fn leave_orphan(cluster: &Cluster, draws: &Stream) {
     }
 }
 
+/// Writes the shards of an object before `meanwhile`, and commits them after it, as a slow client does. Returns whether that succeeded.
+pub(crate) async fn put_around(
+    cluster: &Cluster,
+    draws: &Stream,
+    meanwhile: impl Future<Output = ()>,
+) -> bool {
+    let Some(put) = open(cluster, draws, 0).await else {
+        meanwhile.await;
+        return false;
+    };
+    let missing = put.write(None).await;
+    meanwhile.await;
+    put.commit(missing).await.is_some()
+}
+
 /// An object that is being put.
 pub(super) struct Put<'a> {
     cluster: &'a Cluster,

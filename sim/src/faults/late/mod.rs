@@ -31,7 +31,7 @@ use crate::world::process::lock;
 pub(crate) use corrupting_client::{WrongShard, digest_of, doubt_wrongly, put_wrong_shard};
 pub(crate) use invalid_messages::{NAME as INVALID_MESSAGES, send_invalid_messages};
 pub(crate) use listing::is_listed;
-pub(crate) use misbehaving_client::{leave_orphan, misbehave};
+pub(crate) use misbehaving_client::{leave_orphan, misbehave, put_around};
 pub(crate) use repeat::repeat;
 
 /// Stops all late and invalid requests.
