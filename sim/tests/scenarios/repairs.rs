@@ -5,6 +5,7 @@ use placement::SlotState;
 use proto::wire::command::Action;
 use proto::{ByteSize, ShardName, SlotIndex, wire};
 use sim::world::cluster::Cluster;
+use sim::world::plan::NodePlan;
 use simhost::kv::KvDamage;
 
 use crate::calls::Calls;
@@ -174,16 +175,21 @@ fn a_short_put_is_written_again_after_a_move() {
     });
 }
 
-/// A node that the leader takes for dead loses its new slot, while it goes on copying. It gives the copy up when it gets the new map.
+/// Lets each node copy one shard a second.
+async fn limit_moves(cluster: &Cluster) {
+    let limits = wire::NodeLimits { move_bytes_per_s: Some(SHARD_BYTES as u64), ..Default::default() };
+    cluster.admin().await.unwrap().set_node_limits(Some(limits)).await.unwrap();
+    cluster.world.sleep(3 * SECOND).await;
+}
+
+/// A node that the leader takes for dead loses its new slot, while it goes on copying. Its copy does not stay.
 #[test]
 fn a_rebuild_ends_when_its_slot_has_left() {
     let mut plan = plan(4);
     plan.tunables.out_after = plan.tunables.down_after + SECOND;
     scenario(plan, async |cluster, world| {
         put(cluster, "a", 80).await;
-        let limits = wire::NodeLimits { move_bytes_per_s: Some(SHARD_BYTES as u64), ..Default::default() };
-        cluster.admin().await.unwrap().set_node_limits(Some(limits)).await.unwrap();
-        world.sleep(3 * SECOND).await;
+        limit_moves(cluster).await;
         let (calls, (shard, from)) = (Calls::watch(world), first_shard(&extent(cluster)));
         let to = spare_disk(cluster);
         move_slot(cluster, to).await;
@@ -193,6 +199,56 @@ fn a_rebuild_ends_when_its_slot_has_left() {
         calls.break_only(None);
         world.sleep(120 * SECOND).await;
         assert!(is_moved(cluster) && has(cluster, (shard, from)) && !has(cluster, (shard, to)));
+    });
+}
+
+/// A slot returns to its source in the middle of a copy to another disk of the same node, since the leader takes that disk for dead.
+#[test]
+fn a_rebuild_ends_when_its_slot_has_returned() {
+    let mut plan = plan(3);
+    plan.racks.iter_mut().for_each(|rack| rack[0].disks = vec![16 << 20; 2]);
+    scenario(plan, async |cluster, world| {
+        put(cluster, "a", 20).await;
+        limit_moves(cluster).await;
+        let (shard, from) = first_shard(&extent(cluster));
+        let disks = metadata(cluster).machine.map().disks().clone();
+        let to = disks.values().find(|it| it.node == disks[&from].node && it.id != from).unwrap().id;
+        move_slot(cluster, to).await;
+        until(cluster, || has(cluster, (shard, to))).await;
+        let down =
+            wire::DiskHealth { disk: to.0, health: wire::Health::Down.into(), reason: "a slip".into() };
+        let down = Action::SetHealth(wire::SetHealth { nodes: Vec::new(), disks: vec![down] });
+        cluster.metas()[0].server().unwrap().propose(down).await.unwrap();
+        move_slot(cluster, from).await;
+        world.sleep(120 * SECOND).await;
+        assert_eq!(first_shard(&extent(cluster)), (shard, from));
+        assert!(is_moved(cluster) && has(cluster, (shard, from)) && !has(cluster, (shard, to)));
+    });
+}
+
+/// The moves of a cancelled task go on. That also holds if the task was paused, and nothing else changes the map.
+#[test]
+fn the_cancellation_of_a_paused_task_ends_the_pause() {
+    let mut plan = plan(3);
+    plan.profile.slots_per_disk = 4;
+    scenario(plan, async |cluster, world| {
+        for key in 0..8 {
+            put(cluster, &key.to_string(), 10).await;
+        }
+        limit_moves(cluster).await;
+        cluster.add_node(1, &NodePlan { disks: vec![16 << 20] });
+        world.sleep(5 * SECOND).await;
+        let admin = cluster.admin().await.unwrap();
+        let rebalance = wire::BeginTask { kind: wire::TaskKind::Rebalance.into(), ..Default::default() };
+        admin.begin_task(rebalance).await.unwrap();
+        let moving = || metadata(cluster).machine.slots_rebuilding();
+        until(cluster, || moving() > 0).await;
+        for state in [wire::TaskState::Paused, wire::TaskState::Cancelled] {
+            world.sleep(3 * SECOND).await;
+            assert!(moving() > 0);
+            admin.set_task(wire::SetTask { id: 1, state: state.into(), ..Default::default() }).await.unwrap();
+        }
+        until(cluster, || moving() == 0).await;
     });
 }
 

@@ -87,6 +87,10 @@ impl MapLayer {
     /// Ends a task. The caller handles the task's disks. Only the latest `ENDED_MAX` finished tasks are kept.
     pub(crate) fn finish_task(&mut self, tx: &mut Tx<'_>, id: TaskId, ending: &Ending) {
         let Some(mut task) = self.tasks.get_active(id).cloned() else { return };
+        // The moves that a task has begun go on after its end. Nodes learn only with a new map that these are no longer paused.
+        if task.state == TaskState::Paused && self.level() >= Level::CORRECTIONS {
+            self.map_changed();
+        }
         task.state = ending.state;
         if !ending.reason.is_empty() {
             task.reason.clone_from(&ending.reason);
