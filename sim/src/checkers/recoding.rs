@@ -30,10 +30,17 @@ const SALVAGES: usize = 6;
 pub(super) fn check(cluster: &Cluster, latest: &Metadata, disks: &Disks, sample: usize) {
     let checked = || {
         check_rows(cluster, latest)?;
-        if sample.is_multiple_of(SALVAGES) && !cluster.faults.is_calm() && salvage(latest, disks)? > 0 {
-            cluster.world.probe("a recoded object was saved from bare disks");
+        if !sample.is_multiple_of(SALVAGES) || cluster.faults.is_calm() {
+            return Checked::Ok(());
         }
-        Checked::Ok(())
+        match salvage(latest, disks) {
+            Ok(0) => {}
+            Ok(_) => cluster.world.probe("a recoded object was saved from bare disks"),
+            // A salvage may refuse an object whose newest stripe has a wrong shard. It must never return wrong bytes.
+            Err(error) if cluster.traps.has_corrupted_any() && error.to_string().contains("contradict") => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
     };
     if let Some(Err(error)) = latest.machine.totals().has_recoded.then(checked) {
         cluster.findings.report(&cluster.world, Kind::Correctness, NAME, error.to_string());

@@ -55,4 +55,8 @@ impl Corruption {
     pub(super) fn has_reached(&self, extent: ExtentId) -> bool {
         self.stored.contains(&extent)
     }
+
+    pub(super) fn has_reached_any(&self) -> bool {
+        !self.stored.is_empty()
+    }
 }

@@ -143,6 +143,11 @@ impl Traps {
         lock(&self.0).corruption.has_reached(extent)
     }
 
+    /// Whether a node has stored any such shard.
+    pub(crate) fn has_corrupted_any(&self) -> bool {
+        lock(&self.0).corruption.has_reached_any()
+    }
+
     /// Sets the trap of a fault. The receiver gets its strike, or an error if the trap is removed before.
     pub(crate) fn set(&self, number: u64, trap: Trap) -> oneshot::Receiver<Strike> {
         let (report, strike) = oneshot::channel();
