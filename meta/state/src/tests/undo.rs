@@ -61,6 +61,16 @@ impl Cluster {
         assert_eq!(self.send(sender, Action::SetObjectTags(tag)), None);
     }
 
+    fn restore_as_carol(&mut self, restore: wire::Restore, versions_max: u32) {
+        self.pass(1);
+        let (id, task) = (self.command_id(), self.state.totals.next_task.max(1));
+        let begin = message!(BeginRestore, command_id: id, restore: restore);
+        assert_eq!(self.send("operator/carol", Action::BeginRestore(begin)), None);
+        while !crate::features::restore::restores(&self.state, 0).is_empty() {
+            self.done(Action::ContinueRestore(wire::ContinueRestore { task, versions_max }));
+        }
+    }
+
     fn enable_versioning(&mut self) {
         let set = message!(SetBucket, versioning: i32::from(Versioning::Enabled));
         assert_eq!(self.set_as("NIGHTLY", set), None);
@@ -73,6 +83,14 @@ fn key(id: &str) -> wire::Actor {
 
 fn by_thief(since_ms: u64) -> wire::Restore {
     wire::Restore { authors: vec![key("THIEF")], ..exactly(since_ms) }
+}
+
+fn by_carol(since_ms: u64) -> wire::Restore {
+    let wire::Holder { identity, serial } = signature("operator/carol").unwrap().holder.unwrap();
+    wire::Restore {
+        authors: vec![wire::Actor { identity, serial, ..Default::default() }],
+        ..exactly(since_ms)
+    }
 }
 
 fn names(files: &[wire::DoubtfulFile]) -> Vec<(&[u8], Doubt)> {
@@ -179,17 +197,8 @@ fn a_deletion_after_a_restore_by_the_authors_stays() {
         cluster.put_first("OTHER");
         let restore = exactly(cluster.now_ms);
         cluster.put_first("NIGHTLY");
-        let wire::Holder { identity, serial } = signature("operator/carol").unwrap().holder.unwrap();
-        let carol = wire::Actor { identity, serial, ..Default::default() };
-        let undo = wire::Restore { authors: vec![carol], ..exactly(cluster.now_ms) };
-
-        cluster.pass(1);
-        let (id, task) = (cluster.command_id(), cluster.state.totals.next_task.max(1));
-        let begin = message!(BeginRestore, command_id: id, restore: restore);
-        assert_eq!(cluster.send("operator/carol", Action::BeginRestore(begin)), None);
-        while !crate::features::restore::restores(&cluster.state, 0).is_empty() {
-            cluster.done(Action::ContinueRestore(wire::ContinueRestore { task, versions_max }));
-        }
+        let undo = by_carol(cluster.now_ms);
+        cluster.restore_as_carol(restore, versions_max);
         assert_eq!(cluster.contents(0..1), "OTHER");
         cluster.delete_files("OTHER", "b", 0..1);
 
@@ -209,18 +218,9 @@ fn a_version_that_returned_twice_is_of_the_authors() {
     let back = exactly(cluster.now_ms);
     cluster.put_first("NIGHTLY");
     let forth = exactly(cluster.now_ms);
-    let wire::Holder { identity, serial } = signature("operator/carol").unwrap().holder.unwrap();
-    let carol = wire::Actor { identity, serial, ..Default::default() };
-    let undo = wire::Restore { authors: vec![carol], ..forth.clone() };
-
+    let undo = by_carol(cluster.now_ms);
     for restore in [back.clone(), forth, back] {
-        cluster.pass(1);
-        let (id, task) = (cluster.command_id(), cluster.state.totals.next_task.max(1));
-        let begin = message!(BeginRestore, command_id: id, restore: restore);
-        assert_eq!(cluster.send("operator/carol", Action::BeginRestore(begin)), None);
-        while !crate::features::restore::restores(&cluster.state, 0).is_empty() {
-            cluster.done(Action::ContinueRestore(wire::ContinueRestore { task, versions_max: 0 }));
-        }
+        cluster.restore_as_carol(restore, 0);
     }
     assert_eq!(cluster.contents(0..1), "OTHER");
     cluster.restore_as(&undo, 0);
@@ -283,6 +283,27 @@ fn a_locked_version_of_the_intruder_stays_hidden() {
     cluster.delete_files("THIEF", "b", 0..1);
     cluster.restore_as(&undo, 0);
     assert_eq!(cluster.contents(0..1), "-");
+}
+
+/// The authors have brought a version of others back, and a hold keeps it. A copy of the honest file goes on top.
+#[test]
+fn a_locked_version_that_the_authors_brought_back_stays_hidden() {
+    let mut cluster = Cluster::with_authors();
+    cluster.enable_versioning();
+    let lock = message!(SetBucketLock, tenant: "t", bucket: "b", command_id: cluster.command_id());
+    assert_eq!(cluster.send("NIGHTLY", Action::SetBucketLock(lock)), None);
+    cluster.put_first("NIGHTLY");
+    let version = cluster.put_first("OTHER");
+    let back = exactly(cluster.now_ms);
+    cluster.delete_version_of_first("OTHER", version);
+    let undo = wire::Restore { unlocks: false, ..by_carol(cluster.now_ms) };
+    cluster.restore_as_carol(back, 0);
+    let id = cluster.command_id();
+    let hold =
+        message!(SetLock, tenant: "t", bucket: "b", key: "0", version: version, hold: true, command_id: id);
+    assert_eq!(cluster.send("OTHER", Action::SetLock(hold)), None);
+    assert_eq!(cluster.restore_as(&undo, 0).copies, 1);
+    assert_eq!(cluster.contents(0..1), "NIGHTLY");
 }
 
 /// A version that stays deleted needs no versioning in the bucket that was made anew.

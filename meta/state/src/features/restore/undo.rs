@@ -386,7 +386,12 @@ fn finish(state: &mut GuardLayer, tx: &mut Tx<'_>, step: &mut Step<'_>, undo: &K
             if undo.needs_copy {
                 // A client may have written since the first pass, unless the tenant is frozen.
                 let present = ObjectEntry::read(tx, bucket, &wanted.key)?.row;
-                let is_theirs = present.as_ref().is_none_or(|it| step.authors.include(it.author));
+                let is_theirs = match &present {
+                    Some(row) if !step.authors.include(row.author) => {
+                        has_added_current(state, tx, step, row.clone())?
+                    }
+                    _ => true,
+                };
                 if !is_theirs && !step.restore.undoes_edits {
                     review::doubt(step, Doubt::Edited, present.map_or(0, |it| it.author), undo.changed_ms);
                     return Ok(());
@@ -440,13 +445,18 @@ fn hide_locked_version(
     step: &Step<'_>,
     bucket: BucketId,
 ) -> Result<()> {
-    let key = step.progress.key.clone();
-    let Some(row) = ObjectEntry::read(tx, bucket, &key)?.row else { return Ok(()) };
-    let present = Found { key, row, table: t::OBJECTS };
-    if step.authors.share_in(state, tx, step.walk(), &present, true)?.has_added {
-        state.delete_version(tx, bucket, &present.key, 0, false)?;
+    let key = &step.progress.key;
+    let Some(row) = ObjectEntry::read(tx, bucket, key)?.row else { return Ok(()) };
+    if has_added_current(state, tx, step, row)? {
+        state.delete_version(tx, bucket, key, 0, false)?;
     }
     Ok(())
+}
+
+/// Whether the authors have put the current version of the key, or have brought it back.
+fn has_added_current(state: &GuardLayer, tx: &Tx<'_>, step: &Step<'_>, row: wire::ObjectRow) -> Result<bool> {
+    let current = Found { key: step.progress.key.clone(), row, table: t::OBJECTS };
+    Ok(step.authors.share_in(state, tx, step.walk(), &current, true)?.has_added)
 }
 
 fn present_bucket(state: &GuardLayer, step: &Step<'_>) -> Option<BucketId> {
