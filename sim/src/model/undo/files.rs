@@ -27,6 +27,8 @@ struct Replay {
     possible_originals: Vec<(u64, Version)>,
     /// The versions that the authors have removed below a version of others. They were not the file then.
     removed_below: BTreeSet<u64>,
+    /// Others have removed their marker below a version of the authors. The version below that marker has never been current again.
+    has_lost_marker: bool,
     /// Others have added or deleted versions after the first change of the authors.
     has_later_work: bool,
     /// Others have brought a version back. Their restore may have removed a buried version on purpose.
@@ -102,6 +104,7 @@ impl Replay {
             && staying.is_none_or(|number| self.versions.contains_key(number));
         let is_on_top = has_new_top && !has_left;
         if has_new_top {
+            self.has_lost_marker = false;
             // The authors may have removed everything above an original. A version on top of it has none of their damage.
             let uncovered = self.originals.extract_if(.., |(number, _)| Some(*number) == newest(before));
             self.possible_originals.extend(uncovered);
@@ -120,7 +123,9 @@ impl Replay {
         self.may_return
             .extend(removed.iter().map(|(number, _)| **number).filter(|number| is_covered(*number)));
         for (number, version) in removed {
-            if Some(*number) == own_newest && is_damaged && added.is_empty() && !version.is_marker {
+            let was_buried = Some(*number) == own_newest && is_damaged && added.is_empty();
+            self.has_lost_marker |= was_buried && version.is_marker;
+            if was_buried && !self.has_lost_marker {
                 self.buried.insert(*number);
                 self.is_uncertain |= newest(after) != newest(before);
                 ends_null &= version.is_named;
