@@ -631,7 +631,10 @@ fn a_recoding_outlasts_the_store_of_its_leader() {
         begin(cluster).await;
         waits(cluster, "has made a backup", false).await;
         let (leader, _) = super::leader_and_followers(cluster);
-        leader.process.host().kvs().damage("raft", KvDamage::Rows);
+        let stores = leader.process.host().kvs();
+        for name in stores.stores().iter().filter(|name| name.starts_with("state")) {
+            stores.damage(name, KvDamage::Rows);
+        }
         world.sleep(5 * SECOND).await;
         assert_eq!(old_shards(cluster), 6);
         leader.process.kill(Death::Process, 600 * SECOND);
