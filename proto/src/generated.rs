@@ -333,6 +333,9 @@ pub struct KeyUndo {
     /// The earliest arrival among the versions so far that others have put, and that would exist without the authors; 0 for none.
     #[prost(uint64, tag = "16")]
     pub first_arrival_ms: u64,
+    /// The time since which the versions of `buried_ms` lie on top. It is later than that if the authors have brought them back.
+    #[prost(uint64, tag = "17")]
+    pub covered_ms: u64,
 }
 /// The evidence against which a plan checks each loss.
 #[derive(Eq, Hash)]

@@ -227,6 +227,23 @@ fn a_version_that_returned_twice_is_of_the_authors() {
     assert_eq!(cluster.contents(0..1), "NIGHTLY");
 }
 
+/// Others had deleted both versions before the authors brought the newer one back. So the authors have not buried the older one.
+#[test]
+fn a_return_buries_no_version_that_was_gone() {
+    let mut cluster = Cluster::with_authors();
+    cluster.enable_versioning();
+    let older = cluster.put_first("NIGHTLY");
+    let newer = cluster.put_first("OTHER");
+    cluster.delete_version_of_first("OTHER", older);
+    let back = exactly(cluster.now_ms);
+    cluster.delete_version_of_first("OTHER", newer);
+    let undo = by_carol(cluster.now_ms);
+    cluster.restore_as_carol(back, 0);
+    assert_eq!(cluster.contents(0..1), "OTHER");
+    cluster.restore_as(&undo, 0);
+    assert_eq!(cluster.contents(0..1), "-");
+}
+
 /// The file of others returns, although the intruder has replaced it within the same millisecond.
 #[test]
 fn a_short_lived_file_between_two_of_the_intruder_returns() {

@@ -235,13 +235,17 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
         let stood_until_edit =
             !found.is_deleted() || is_replaced_by_others || departure_ms(row) >= undo.edited_ms;
         undo.is_edit_on_top |= undo.edited_ms != 0 && stood_until_edit;
+        // A version that they have brought back covers the older ones only since its return.
+        undo.covered_ms = if undo.buried_ms == 0 { returned_ms } else { undo.covered_ms.min(returned_ms) };
         undo.buried_ms = arrival_ms(row);
         undo.has_lost_own |= !row.is_marker && found.table != t::OBJECTS;
         return;
     }
 
     // An honest rule or program may have deleted the version only because the authors had made it an older one.
-    let was_buried = undo.wanted == 0 && undo.buried_ms != 0 && row.replaced_ms >= undo.buried_ms;
+    let was_covered = !found.is_deleted() || departure_ms(row) >= undo.covered_ms;
+    let was_buried =
+        undo.wanted == 0 && undo.buried_ms != 0 && row.replaced_ms >= undo.buried_ms && was_covered;
     // But a program that prunes by age would have deleted it anyway. That is an edit on top, which stays.
     if was_buried && is_pruned && !share.has_removed && !row.is_marker {
         undo.original = row.version;
