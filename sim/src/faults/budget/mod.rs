@@ -45,6 +45,7 @@ use std::time::Duration;
 
 use env::{FileName, KvRead, Order};
 use meta::state::db::tables;
+use meta::state::leftover_disks;
 use placement::{Profile, Slot, SlotState};
 use proto::{DiskId, DiskUuid, ExtentId, GroupId, MetaId, NodeId, ShardName, SlotIndex, StripeIndex};
 use simhost::DiskDevice;
@@ -259,13 +260,19 @@ impl View {
         found.into_iter().filter(|(slot, ..)| extent.missing & bit(*slot) == 0)
     }
 
-    /// All places at which shards of the stripe may be, including the target disk of a move.
+    /// All places at which needed shards of the stripe may be. That includes the target disk of a move, and the former disks of a
+    /// slot that is not promised: one of those may have the last copy.
     fn possible_places(
         &self,
         extent: &Committed,
         stripe: StripeIndex,
     ) -> Vec<(SlotIndex, DiskUuid, ShardName)> {
-        self.on_disks(extent, stripe, |slot| slot.source().into_iter().chain([slot.disk]).collect())
+        let mut places =
+            self.on_disks(extent, stripe, |slot| slot.source().into_iter().chain([slot.disk]).collect());
+        let former = leftover_disks(&self.metadata.rows.kv, extent.group.id).unwrap_or_default();
+        let kept = self.on_disks(extent, stripe, |_| former.iter().copied().collect());
+        places.extend(kept.into_iter().filter(|(slot, ..)| !extent.is_promised(*slot)));
+        places
     }
 
     fn on_disks(
