@@ -36,8 +36,8 @@ pub(super) fn check(cluster: &Cluster, latest: &Metadata, disks: &Disks, sample:
         match salvage(latest, disks) {
             Ok(0) => {}
             Ok(_) => cluster.world.probe("a recoded object was saved from bare disks"),
-            // A salvage may refuse an object whose newest stripe has a wrong shard. It must never return wrong bytes.
-            Err(error) if cluster.traps.has_corrupted_any() && error.to_string().contains("contradict") => {}
+            // A salvage may refuse an object whose newest stripe has a wrong shard, and no spare one. It must never return wrong bytes.
+            Err(error) if cluster.traps.has_corrupted_any() && error.to_string().contains("its digest") => {}
             Err(error) => return Err(error),
         }
         Ok(())

@@ -1,10 +1,11 @@
 //! The shards that were found on disks, and their hints.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::hint::without_digests;
+use proto::hint::{digests, without_digests};
 use proto::{ExtentId, GroupId, ObjectHint, ShardName, SlotIndex, StripeIndex, TenantTag};
 
 /// A shard as its record describes it.
@@ -42,6 +43,8 @@ pub(super) struct Shard {
     pub(super) shard_bytes: u32,
     /// Index of the hint; `None` for a shard without a hint.
     pub(super) hint: Option<usize>,
+    /// The digest that the writer of a recoded shard has meant it to have.
+    pub(super) digest: Option<NonZeroU64>,
 }
 
 /// The shards of each stripe.
@@ -65,7 +68,13 @@ impl Inventory {
         // The fields about single stripes are not needed. With them, memory would hold one hint for each stripe.
         let hint = Some(without_digests(&found.hint)).filter(|hint| !hint.is_empty());
         let hint = hint.map(|hint| self.number(tag, hint));
-        let shard = Shard { slot: name.slot, disk, shard_bytes: found.shard_bytes, hint };
+        // A client may have stored wrong digests for right bytes, so those of its shards do not count.
+        let digest = if name.extent.is_of_recoding() {
+            digests(&found.hint).get(usize::from(name.slot.0)).copied().and_then(NonZeroU64::new)
+        } else {
+            None
+        };
+        let shard = Shard { slot: name.slot, disk, shard_bytes: found.shard_bytes, hint, digest };
         let stripe = StripeName { group: name.group, extent: name.extent, stripe: name.stripe, tag };
         self.stripes.entry(stripe).or_default().push(shard);
     }

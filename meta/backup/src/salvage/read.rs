@@ -1,7 +1,7 @@
 //! Reads the bytes of one stripe from any `k` readable shards.
 
 use bytes::Bytes;
-use codec::{Codec, Geometry, SlotMask};
+use codec::{Codec, Geometry, SlotMask, digest};
 use env::Lock;
 use futures_util::future::join_all;
 use proto::{ShardName, SlotIndex};
@@ -31,8 +31,6 @@ impl Codecs {
 
 /// Reads a part of an object. Unreadable data shards are reconstructed. The pieces are in order.
 ///
-/// The disks may have an attempt of a recoding that its second node has rejected. So the parity of a recoded stripe has to fit.
-///
 /// # Errors
 ///
 /// The errors of the shards, if too few of them can be read.
@@ -40,13 +38,7 @@ pub async fn part(disks: &impl Disks, codecs: &Codecs, part: &Part) -> Result<Ve
     let mut problem = "no shard was found".to_owned();
     for copy in &part.copies {
         let skipped = usize::try_from(part.in_put - copy.offset).unwrap_or(usize::MAX);
-        let codec = codecs.of(copy.geometry);
-        let shards = if copy.stripe.extent.is_of_recoding() {
-            verified_stripe(disks, &codec, copy).await
-        } else {
-            stripe(disks, &codec, copy).await
-        };
-        match shards {
+        match stripe(disks, &codecs.of(copy.geometry), copy).await {
             Ok(shards) => return Ok(cut(shards, skipped, part.bytes as usize)),
             Err(error) => problem = error,
         }
@@ -57,13 +49,7 @@ pub async fn part(disks: &impl Disks, codecs: &Codecs, part: &Part) -> Result<Ve
 /// Reads a part from all shards of its best stripe, whose parity has to fit. One wrong shard is left out if the others reveal it.
 pub(super) async fn verified(disks: &impl Disks, codecs: &Codecs, part: &Part) -> Result<Vec<Bytes>, String> {
     let copy = part.copies.first().ok_or("too few shards were found")?;
-    let shards = verified_stripe(disks, &codecs.of(copy.geometry), copy).await?;
-    let skipped = usize::try_from(part.in_put - copy.offset).unwrap_or(usize::MAX);
-    Ok(cut(shards, skipped, part.bytes as usize))
-}
-
-/// The data shards of a stripe, if all shards that can be read agree on them.
-async fn verified_stripe(disks: &impl Disks, codec: &Codec, copy: &Copy) -> Result<Vec<Bytes>, String> {
+    let codec = codecs.of(copy.geometry);
     let mut found = vec![None; copy.geometry.slots()];
     let mut problem = format!("the shards of extent {} contradict each other", copy.stripe.extent);
     let reads = Vec::from_iter(copy.shards.iter().map(|(slot, disk)| read(disks, copy, *slot, *disk)));
@@ -73,7 +59,8 @@ async fn verified_stripe(disks: &impl Disks, codec: &Codec, copy: &Copy) -> Resu
             Err(error) => problem = error,
         }
     }
-    agreed_data(codec, &found).ok_or(problem)
+    let skipped = usize::try_from(part.in_put - copy.offset).unwrap_or(usize::MAX);
+    Ok(cut(agreed_data(&codec, &found).ok_or(problem)?, skipped, part.bytes as usize))
 }
 
 /// The data shards that fit all these shards, or else the only ones that fit all but one.
@@ -145,7 +132,14 @@ async fn read(
 ) -> (SlotIndex, Result<Bytes, String>) {
     let stripe = copy.stripe;
     let name = ShardName { group: stripe.group, extent: stripe.extent, stripe: stripe.stripe, slot };
-    (slot, disks.read(disk, name).await)
+    let read = match (disks.read(disk, name).await, copy.digests.get(&(slot, disk))) {
+        // The disks may have an attempt of a recoding that its second node has rejected, with valid checksums.
+        (Ok(bytes), Some(expected)) if digest(&bytes) != *expected => {
+            Err(format!("shard {name} does not match its digest"))
+        }
+        (read, _) => read,
+    };
+    (slot, read)
 }
 
 /// The `bytes` bytes of the data shards that follow the `skipped` ones.

@@ -142,6 +142,8 @@ pub(super) struct Copy {
     ends_put: bool,
     /// The shards by slot. A slot may have several shards.
     pub(super) shards: Vec<(SlotIndex, usize)>,
+    /// The digests that some of these shards must have.
+    pub(super) digests: BTreeMap<(SlotIndex, usize), u64>,
 }
 
 /// A part that is missing, so that the version cannot be saved.
@@ -267,7 +269,9 @@ fn add<'a>(
     let fits = |shard: &&Shard| {
         usize::from(shard.slot.0) < geometry.slots() && shard.shard_bytes as usize == shard_bytes
     };
-    let mut shards: Vec<_> = shards.filter(fits).map(|shard| (shard.slot, shard.disk)).collect();
+    let fitting = Vec::from_iter(shards.filter(fits));
+    let digests = fitting.iter().filter_map(|it| Some(((it.slot, it.disk), it.digest?.get()))).collect();
+    let mut shards = Vec::from_iter(fitting.iter().map(|shard| (shard.slot, shard.disk)));
     shards.sort();
     let ends_put = hint.ends_put(offset);
     building.stripes.push(Copy {
@@ -278,6 +282,7 @@ fn add<'a>(
         geometry,
         ends_put,
         shards,
+        digests,
     });
     Ok(())
 }

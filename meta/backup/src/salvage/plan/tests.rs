@@ -268,40 +268,52 @@ fn recoded_stripes_are_joined() {
     assert_eq!(outline(&found), (vec![4 << 16, 2 << 16, 2 << 16, 100], End::Certain));
 }
 
-/// The newest attempt of a recoding has a wrong shard with valid checksums. An older attempt is taken, or else nothing.
+/// A recoded shard has valid checksums and a wrong byte. It is reconstructed from the others, or else nothing is saved.
 #[test]
 fn a_rejected_attempt_gives_no_wrong_bytes() {
     use futures_util::FutureExt;
 
     use crate::salvage::read;
 
-    /// The first disk has the right shards. The second one has a wrong first shard.
-    struct Attempts(Vec<Bytes>);
+    struct WrongFirstShard(Vec<Bytes>);
 
-    impl read::Disks for Attempts {
-        async fn read(&self, disk: usize, shard: proto::ShardName) -> Result<Bytes, String> {
-            let flip = u8::from(disk == 1 && shard.slot.0 == 0);
+    impl read::Disks for WrongFirstShard {
+        async fn read(&self, _: usize, shard: ShardName) -> Result<Bytes, String> {
+            let flip = u8::from(shard.slot.0 == 0);
             Ok(self.0[usize::from(shard.slot.0)].iter().map(|byte| byte ^ flip).collect())
         }
     }
 
-    let (geometry, bytes) = (Geometry::new(2, 1, 65_536).unwrap(), Bytes::from_iter(0..128));
-    let disks = Attempts(codec::Codec::new(geometry).encode(bytes.clone()).unwrap().into_shards());
-    let read_from = |attempts: &[usize]| {
-        let extent = ExtentId::of_recoding(proto::Timestamp::from_millis(1), 1);
-        let copy = |disk: &usize| Copy {
-            stripe: StripeName { group: proto::GroupId(1), extent, stripe: proto::StripeIndex(0) },
-            extent: 0,
-            offset: 0,
-            bytes: 128,
-            geometry,
-            ends_put: true,
-            shards: (0..3).map(|slot| (SlotIndex(slot), *disk)).collect(),
-        };
-        let copies = attempts.iter().map(copy).collect();
-        let part = Part { offset: 0, number: 0, in_put: 0, encryption: Bytes::new(), bytes: 128, copies };
-        read::part(&disks, &read::Codecs::default(), &part).now_or_never().unwrap()
+    let bytes = Bytes::from_iter(0..128);
+    let codec = codec::Codec::new(Geometry::new(2, 1, 65_536).unwrap());
+    let disks = WrongFirstShard(codec.encode(bytes.clone()).unwrap().into_shards());
+    let origin = proto::wire::Origin { group: 1, extent: ExtentId(1).to_wire(), ..Default::default() };
+    let object = ObjectHint {
+        k: 2,
+        m: 1,
+        shard_bytes: 65_536,
+        stripe_bytes: 128,
+        origin: Some(origin),
+        ..hint("a", 1)
     };
-    assert_eq!(read_from(&[1, 0]).unwrap().concat(), bytes);
-    assert!(read_from(&[1]).unwrap_err().contains("contradict each other"));
+    let hint = proto::hint::with_digests(
+        &object.encode(),
+        codec::StripeDigests::of(&codec, &bytes).unwrap().as_slice(),
+    );
+    let read_from = |slots: u8| {
+        let mut inventory = Inventory::default();
+        for slot in (0..slots).map(SlotIndex) {
+            let extent = ExtentId::of_recoding(Timestamp::from_millis(1), 1);
+            let name = ShardName { group: GroupId(2), extent, stripe: StripeIndex(0), slot };
+            let tenant_tag = TenantTag::of(&object.tenant);
+            inventory
+                .add(slot.0.into(), &FoundShard { name, shard_bytes: 64, tenant_tag, hint: hint.clone() });
+        }
+        let plan = plan(&inventory, &Filter::default());
+        read::part(&disks, &read::Codecs::default(), &plan.objects[0].versions[0].parts[0])
+            .now_or_never()
+            .unwrap()
+    };
+    assert_eq!(read_from(3).unwrap().concat(), bytes);
+    assert!(read_from(2).unwrap_err().contains("does not match its digest"));
 }
