@@ -244,6 +244,25 @@ fn a_return_buries_no_version_that_was_gone() {
     assert_eq!(cluster.contents(0..1), "-");
 }
 
+/// The authors have put an older version `null` back in the place of the newest one. That one returns as a copy, above the versions with ids.
+#[test]
+fn a_null_version_returns_above_older_versions() {
+    let mut cluster = Cluster::with_authors();
+    cluster.enable_versioning();
+    cluster.put_first("THIEF");
+    let suspend = message!(SetBucket, versioning: i32::from(Versioning::Suspended));
+    assert_eq!(cluster.set_as("NIGHTLY", suspend), None);
+    cluster.put_first("OTHER");
+    let back = exactly(cluster.now_ms);
+    cluster.put_first("NIGHTLY");
+    let undo = by_carol(cluster.now_ms);
+    cluster.restore_as_carol(back, 0);
+    assert_eq!(cluster.contents(0..1), "OTHER");
+    assert!(cluster.doubts(&undo).iter().all(|file| file.doubt() != Doubt::Edited));
+    cluster.restore_as(&undo, 0);
+    assert_eq!(cluster.contents(0..1), "NIGHTLY");
+}
+
 /// The file of others returns, although the intruder has replaced it within the same millisecond.
 #[test]
 fn a_short_lived_file_between_two_of_the_intruder_returns() {

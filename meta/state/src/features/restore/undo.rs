@@ -390,13 +390,15 @@ fn finish(state: &mut GuardLayer, tx: &mut Tx<'_>, step: &mut Step<'_>, undo: &K
             if undo.needs_copy {
                 // A client may have written since the first pass, unless the tenant is frozen.
                 let present = ObjectEntry::read(tx, bucket, &wanted.key)?.row;
-                let is_theirs = match &present {
+                let may_cover = match &present {
+                    // The second pass has removed the authors' version, and so has uncovered an older one.
+                    Some(row) if row.version < undo.current => true,
                     Some(row) if !step.authors.include(row.author) => {
                         has_added_current(state, tx, step, row.clone())?
                     }
                     _ => true,
                 };
-                if !is_theirs && !step.restore.undoes_edits {
+                if !may_cover && !step.restore.undoes_edits {
                     review::doubt(step, Doubt::Edited, present.map_or(0, |it| it.author), undo.changed_ms);
                     return Ok(());
                 }
