@@ -89,7 +89,10 @@ impl Replay {
         self.has_later_work = true;
         let mut added = Vec::from_iter(after.iter().filter(|(number, _)| !before.contains_key(number)));
         // A version of the authors stays theirs when another restore brings it back.
-        added.retain(|(_, version)| !selection.has(version.author, version.modified_ms));
+        for (_, version) in added.extract_if(.., |(_, it)| selection.has(it.author, it.modified_ms)) {
+            // Without the authors, others would have brought back the version `null` that this one had replaced.
+            self.is_uncertain |= !version.is_named;
+        }
         let removed = Vec::from_iter(before.iter().filter(|(number, _)| !after.contains_key(number)));
         let own_newest = newest(&self.versions);
         let is_damaged = own_newest != newest(before);
