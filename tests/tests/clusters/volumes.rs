@@ -127,7 +127,10 @@ async fn full_metadata_volumes_are_survived() {
     eventually("the space returns", async || is_free(12 << 20).then_some(())).await;
     volumes.iter().for_each(|volume| fs::remove_file(volume.0.join("other")).expect("removed"));
     eventually("the warning ends", async || {
-        (!has("METADATA_FULL") && !has("METADATA_NEAR_FULL")).then_some(())
+        // One look has to lack both codes. Between two looks, one code may replace the other.
+        let problems = cluster.problems();
+        let is_warned = |code| problems.iter().any(|problem| problem["code"] == code);
+        (!is_warned("METADATA_FULL") && !is_warned("METADATA_NEAR_FULL")).then_some(())
     })
     .await;
     cluster.run("object put file files/b").ok();
