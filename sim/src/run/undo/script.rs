@@ -81,7 +81,7 @@ impl Script {
             versioned,
             edits_per_day: draws.between(4, 8),
             edits_on_top: is_tangled || draws.chance(300_000),
-            strikes: draw_strikes(draws, is_tangled),
+            strikes: with_enough_losses(draws, draw_strikes(draws, is_tangled)),
             is_operator_on_duty: !is_tangled && draws.chance(400_000),
             widening: [Widening::Never, Widening::ForSuspects, Widening::Always][draws.index(3)],
         }
@@ -132,6 +132,16 @@ fn draw_strikes(draws: &Stream, is_tangled: bool) -> Vec<Strike> {
     let other = BUCKETS[draws.index(BUCKETS.len())];
     if other != bucket && draws.chance(300_000) {
         strikes.push(strike(last_key, other, draw_method(draws), 10 + draws.index(150)));
+    }
+    strikes
+}
+
+/// An attack on the backups often stays below the threshold, and the drill then has no restore. So most go on in the documents.
+fn with_enough_losses(draws: &Stream, mut strikes: Vec<Strike>) -> Vec<Strike> {
+    let first = strikes[0];
+    if first.bucket == BACKUPS && draws.fork("enough losses").chance(600_000) {
+        let method = Method::Overwrite;
+        strikes.push(Strike { bucket: DOCUMENTS, method, files_max: usize::MAX, pause_ms: 0, ..first });
     }
     strikes
 }
