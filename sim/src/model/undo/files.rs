@@ -106,13 +106,15 @@ impl Replay {
             && staying != before.keys().next_back()
             && staying.is_none_or(|number| self.versions.contains_key(number));
         let is_on_top = has_new_top && !has_left;
+        // Below a lost marker, the authors have found a deleted file, and so have replaced nothing.
+        let was_the_file =
+            !self.has_lost_marker && own_newest.is_none_or(|number| !self.removed_below.contains(&number));
         if has_new_top {
             self.has_lost_marker = false;
             // The authors may have removed everything above an original. A version on top of it has none of their damage.
             let uncovered = self.originals.extract_if(.., |(number, _)| Some(*number) == newest(before));
             self.possible_originals.extend(uncovered);
         }
-        let was_the_file = own_newest.is_none_or(|number| !self.removed_below.contains(&number));
         if is_damaged && was_the_file && (is_on_top || (is_null_on_top && newest(after) != newest(before))) {
             self.originals.extend(current(&self.versions).map(|(number, it)| (number, it.clone())));
         } else if is_damaged && (has_new_top || !was_the_file) {
@@ -121,6 +123,12 @@ impl Replay {
 
         // A key has one version `null`. A client that replaces or deletes it means whichever version that is.
         let mut ends_null = added.iter().chain(&removed).any(|(_, version)| !version.is_named);
+        if added.iter().all(|(_, version)| version.is_named) {
+            // No new version `null` has displaced an original, so others have deleted it by its id.
+            let is_removed = |number: u64| removed.iter().any(|(other, _)| **other == number);
+            let deleted = self.originals.extract_if(.., |(number, it)| !it.is_named && is_removed(*number));
+            self.possible_originals.extend(deleted);
+        }
         let is_covered =
             |number: u64| before.range(number + 1..).any(|(newer, _)| !self.versions.contains_key(newer));
         self.may_return
