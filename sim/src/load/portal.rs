@@ -61,7 +61,7 @@ async fn invite(cluster: &Cluster, operator: &Client) -> Checked<(String, wire::
 
 async fn open(cluster: &Cluster, host: &Host) -> Checked<Portal<SimEnv>> {
     let gateway = gateway::connect(cluster, host.boot()).await.ok_or("no server answers the gateway")?;
-    gateway::start_reports(&gateway);
+    gateway::start_reports(cluster, &gateway);
     Ok(Portal::new(gateway))
 }
 

@@ -104,7 +104,7 @@ pub struct Cluster {
     /// The last survey of each disk that the oracle has opened.
     pub(super) surveys: Mutex<Vec<Arc<Surveyed>>>,
     /// The file with the sealing keys. Some runs begin with only a legacy key.
-    pub(crate) sealing: Mutex<SealingKeyRing>,
+    pub(crate) sealing: Arc<Mutex<SealingKeyRing>>,
     observers: Arc<Mutex<Vec<Observer>>>,
     metas: Mutex<Vec<Arc<MetaHost>>>,
     nodes: Mutex<Vec<Arc<NodeHost>>>,
@@ -159,7 +159,9 @@ impl Cluster {
         let legacy =
             SealingKeyRing::parse(&"07".repeat(32)).ok().filter(|_| plan.seed % 8 < 4 && !needs_tenant_keys);
         let cluster = Arc::new(Self {
-            sealing: Mutex::new(legacy.unwrap_or_else(|| SealingKeyRing::generate(&simhost::Stream::new(7)))),
+            sealing: Arc::new(Mutex::new(
+                legacy.unwrap_or_else(|| SealingKeyRing::generate(&simhost::Stream::new(7))),
+            )),
             world: world.clone(),
             plan,
             prefix,

@@ -45,6 +45,8 @@ const EXPIRY_MS: u64 = 2_000;
 const EXPIRED_WITHIN: Duration = Duration::from_secs(120);
 /// Pause between two attempts to create the access key.
 const REST: Duration = Duration::from_secs(3);
+/// Operators copy a new file of sealing keys to a gateway within this time.
+const COPY_MS_MAX: u64 = 2_000;
 /// The most entries of a page.
 const PAGE_MAX: u64 = 5;
 
@@ -104,7 +106,7 @@ async fn make_key(cluster: Arc<Cluster>) {
 }
 
 /// Creates a gateway with the production code of `cadole-s3`.
-pub(super) async fn connect(cluster: &Cluster, env: SimEnv) -> Option<Gateway<SimEnv>> {
+pub(crate) async fn connect(cluster: &Cluster, env: SimEnv) -> Option<Gateway<SimEnv>> {
     let tunables = &cluster.plan.tunables;
     let mut options = Options::new(cluster.meta_addresses());
     options.timeout = tunables.timeout;
@@ -116,10 +118,26 @@ pub(super) async fn connect(cluster: &Cluster, env: SimEnv) -> Option<Gateway<Si
     Some(Gateway::new(env, client, lock(&cluster.sealing).clone(), settings))
 }
 
-/// Lets a gateway report its sealing keys and the uses of access keys. A rotation waits a minute for a gateway that does not.
-pub(super) fn start_reports(gateway: &Gateway<SimEnv>) -> TaskHandle {
+/// Lets a gateway follow the file of sealing keys, and report them and the uses of access keys. A rotation waits a minute for a
+/// gateway that does not.
+pub(crate) fn start_reports(cluster: &Cluster, gateway: &Gateway<SimEnv>) -> TaskHandle {
     let reporter = gateway.clone();
-    gateway.env().spawn().spawn("reports", async move { match reporter.report_key_uses().await {} })
+    let file = cluster.sealing.clone();
+    gateway.env().spawn().spawn("reports", async move {
+        let env = reporter.env();
+        let copies = async {
+            loop {
+                let pause_ms = env.rng().u64() % COPY_MS_MAX;
+                env.clock().sleep(Duration::from_millis(pause_ms)).await;
+                reporter.set_ring(lock(&file).clone());
+            }
+        };
+        tokio::select! {
+            biased;
+            never = reporter.report_key_uses() => match never {},
+            () = copies => {}
+        }
+    })
 }
 
 impl Load {

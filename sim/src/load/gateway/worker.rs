@@ -57,13 +57,10 @@ impl Worker {
         while !self.state.is_over.load(Ordering::Relaxed) {
             if let Some(gateway) = connect(&self.cluster, self.env.clone()).await {
                 let mut failures = 0;
-                let reports = super::start_reports(&gateway);
+                let reports = super::start_reports(&self.cluster, &gateway);
                 while failures < FAILURES_MAX && !self.state.is_over.load(Ordering::Relaxed) {
                     let pause = self.draws.between(PAUSE_MS_MIN, pause_ms_max);
                     self.env.clock().sleep(Duration::from_millis(pause)).await;
-                    if self.draws.chance(200_000) {
-                        gateway.set_ring(lock(&self.cluster.sealing).clone());
-                    }
                     let done = match gateway.signer(KEY).await {
                         Ok(signer) => self.one(&gateway.context(signer.caller.clone())).await,
                         Err(_) => None,

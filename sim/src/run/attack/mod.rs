@@ -26,6 +26,7 @@ use simhost::kv::KvAct;
 use simhost::{Death, Host, SimEnv, Stream};
 
 use crate::checkers::attack::{GRACE, LOCKS, RESTORE};
+use crate::load::gateway;
 use crate::world::cluster::{Cluster, PROFILE};
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle;
@@ -97,6 +98,11 @@ pub(super) struct Attack {
 
 async fn connect(cluster: &Cluster, holder: &str, key: &str, tenant: &str) -> Outcome<Tenant<SimEnv>> {
     let env = cluster.world.add_host(holder, holder.parse()?).boot();
+    if !key.is_empty() && cluster.plan.has(FaultClass::Rotation) {
+        // A gateway that reports no keys would hold each rotation until the attack ends.
+        let reporter = gateway::connect(cluster, env.clone()).await.ok_or("no server answers the gateway")?;
+        gateway::start_reports(cluster, &reporter);
+    }
     let mut options = client::Options::new(cluster.meta_addresses());
     options.timeout = 5 * SECOND;
     let client = client::Cluster::connect(env, options).await?;
