@@ -11,6 +11,8 @@ use crate::world::active_fault::ActiveFault;
 const CUT_MS_MIN: u64 = 200;
 /// Longest duration of a partition, in milliseconds.
 const CUT_MS_MAX: u64 = 20_000;
+/// How often the isolated machine is a client, in a million.
+const CLIENT_PPM: u32 = 400_000;
 
 /// Splits the network into two halves without any connection.
 pub(super) fn partition(fault: &Fault<'_>) -> Outcome {
@@ -37,13 +39,27 @@ pub(super) fn isolate_leader(fault: &Fault<'_>) -> Outcome {
     cut(fault, &[leader], &others, fault.draws.chance(700_000))
 }
 
-/// A server is cut off from some other servers.
+/// A server is cut off from some other servers, or a client from all nodes.
 pub(super) fn isolate_some(fault: &Fault<'_>) -> Outcome {
+    if fault.draws.chance(CLIENT_PPM)
+        && let Some(client) = fault.pick(&fault.cluster.clients())
+    {
+        return isolate_client(fault, client.host());
+    }
     let everybody = victims::everybody(fault.cluster);
     let Some(one) = fault.pick(&everybody) else { return Outcome::Nobody };
     let (mut others, _) = split(fault, &everybody);
     others.retain(|host| host.id() != one.id());
     cut(fault, &[one], &others, fault.draws.chance(500_000))
+}
+
+/// A client reaches only the metadata servers, for so long that its puts and gets give up. Other faults seldom last that long.
+fn isolate_client(fault: &Fault<'_>, client: &Host) -> Outcome {
+    let nodes = Vec::from_iter(victims::nodes(fault.cluster).iter().map(|node| node.process.host().clone()));
+    let lasting = fault.cluster.plan.tunables.timeout + fault.lasting(CUT_MS_MIN, CUT_MS_MAX);
+    let outcome = fault.hits(Some(client), || format!("reaches no node for {lasting:?}"));
+    fault.begin_effects(links(std::slice::from_ref(client), &nodes, true, Link::Cut), lasting);
+    outcome
 }
 
 /// A node takes no connections, and still sends its heartbeats.

@@ -327,7 +327,7 @@ async fn has_content(
     }
     let is_salvaged = stream.info().user_metadata.contains_key(MARK);
     if is_salvaged && verify::is_later_failed_put(&lock(&cluster.ledger), info, &bytes) {
-        cluster.world.probe("a salvage took a failed put back");
+        cluster.findings.excuse(Excuse::FailedPutSalvaged);
         return Ok(true);
     }
     Ok(verify::is_content_of(info, &bytes))

@@ -38,6 +38,8 @@ excuses! {
     UnreadDamage = "unread-damage",
     /// After a restore of the metadata, too many slots of an object are not where the restored map has them.
     MovedSlots = "moved-slots",
+    /// A salvage has taken back a put that had failed.
+    FailedPutSalvaged = "failed-put-salvaged",
     /// Operators have removed other files from the disks.
     RoomMade = "room-made",
     /// Operators have replaced or added a disk or a node.
@@ -58,6 +60,8 @@ excuses! {
     DisguisedLoss = "disguised-loss",
     /// A lying server has removed the other voters, and operators do not recover the cluster.
     VotersRemoved = "voters-removed",
+    /// A lying server has left the honest ones with different states, and operators have gone on from one of them.
+    HonestServersDiffer = "honest-servers-differ",
     /// The main site is below the newest level, so it cannot follow the site that has taken over.
     NoFailback = "no-failback",
     /// An attack, a vault or a lying server has run alone, with only its own checkers.

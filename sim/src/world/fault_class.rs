@@ -53,7 +53,7 @@ classes! {
     PartitionOneWay = "partition-one-way",
     /// The leader of the metadata servers is cut off.
     IsolateLeader = "isolate-leader",
-    /// A server is cut off from some other servers.
+    /// A server is cut off from some other servers, or a client from all nodes.
     IsolateSome = "isolate-some",
     /// All messages to and from a host take longer.
     SlowLinks = "slow-links",

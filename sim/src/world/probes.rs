@@ -22,7 +22,6 @@ pub const ALL: &[(&str, &str)] = &[
     ("the model judged an entry of the log", "it predicted the outcome, the new state and the audit records"),
     ("a salvage rebuilt a recoded extent", "that was released after the restored backup"),
     ("a salvage took an object back", "it was put after the backup from which the metadata was restored"),
-    ("a salvage took a failed put back", "its shards had stayed on a disk that was retired after the backup"),
     ("a recoding was done", "the old profile or bucket had no old extent left"),
     ("an extent was recoded twice", "lookups followed two forwarding rows"),
     ("a recoding split an extent", "it had too many stripes"),
@@ -31,7 +30,6 @@ pub const ALL: &[(&str, &str)] = &[
     ("a shard rotted beside a wrong one", "during the faults, so a repair had to do without both"),
     ("an extent was recoded after its wrong shard was repaired", "and its successor had the right bytes"),
     ("a repair ran beside a task that was held", "operators had limited, paused or cancelled the task"),
-    ("operators went on from one honest server", "a liar had left the honest servers with different states"),
     ("a liar hid a release from a follower", "by showing it another log"),
     ("a liar forged a swap", "of a protected extent for one that does not exist"),
     ("a proof met a shortfall", "a shard was absent or damaged from its beginning to its end"),
@@ -339,7 +337,7 @@ pub const ALL: &[(&str, &str)] = &[
 /// The test that plays the recipe `disasters`, which no seed draws.
 const DISASTERS: &str = "sim/tests/scenarios/disasters.rs::one_command_leads_through_several_disasters";
 
-/// The situations that no seed reaches without a recipe, each with the test that does.
+/// The situations that seeds without a recipe reach too seldom or never, each with the test that does.
 pub const ONLY_IN_TESTS: &[(&str, &str)] = &[
     ("a recovery ended with 0", DISASTERS),
     ("a recovery was interrupted", DISASTERS),
@@ -347,6 +345,10 @@ pub const ONLY_IN_TESTS: &[(&str, &str)] = &[
     ("a recovery undid an attack", DISASTERS),
     ("versions returned with their ids", DISASTERS),
     ("versions were repaired in place", DISASTERS),
+    ("a disk was far slower than its peers", "sim/tests/scenarios/rare.rs::a_slow_disk_is_avoided"),
+    ("a snapshot was dropped", "sim/tests/scenarios/rare.rs::a_damaged_snapshot_is_dropped"),
+    ("a node was told to register again", "sim/tests/scenarios/rare.rs::a_node_follows_its_dead_successor"),
+    ("operators set cluster time back", "sim/tests/scenarios/rare.rs::operators_set_the_time_back"),
 ];
 
 /// The rare situation that a log message indicates.

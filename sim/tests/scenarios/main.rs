@@ -21,6 +21,7 @@ mod plans;
 mod portal;
 mod proofs;
 mod public;
+mod rare;
 mod recoding;
 mod recovery_points;
 mod repairs;

@@ -237,7 +237,7 @@ impl ByzantineRun {
         let newest = newest.ok_or("no honest server has a state")?.rows.meta.clone();
         faults::restores::lose_and_restore(&self.cluster, &newest, None).await;
         self.liar.process.want(false);
-        self.cluster.world.probe("operators went on from one honest server");
+        self.cluster.findings.excuse(Excuse::HonestServersDiffer);
         Ok(())
     }
 

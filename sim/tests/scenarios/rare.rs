@@ -1,0 +1,111 @@
+//! Situations that fewer than one seed in 500 reaches.
+
+use proto::wire;
+use sim::load;
+use sim::run::{RunOptions, run};
+use sim::world::logs;
+use sim::world::plan::Plan;
+use simhost::disk::DiskFaults;
+use simhost::kv::KvDamage;
+use simhost::{Death, TraceOutput, World};
+
+use crate::small::{self, SECOND};
+use crate::{scenario, wait_for};
+
+fn has_reached(world: &World, situation: &str) -> bool {
+    world.probes().get(situation).is_some_and(|count| *count > 0)
+}
+
+/// A disk has to be slow for longer than the faults of a storm last. It is suspect then, and healthy again after its recovery.
+#[test]
+fn a_slow_disk_is_avoided() {
+    let mut plan = Plan::bench(5);
+    (plan.load.clients, plan.load.workers, plan.load.size_max) = (1, 4, 100_000);
+    scenario(plan, async |cluster, world| {
+        let _logs = logs::into_world(world);
+        let slow = *small::metadata(cluster).machine.map().disks().keys().next().unwrap();
+        let device = small::device(cluster, slow);
+        let suspects = |status: &wire::GetStatusReply| {
+            let disks = status.disks.iter().filter_map(|status| status.disk.as_ref());
+            Vec::from_iter(disks.filter(|disk| disk.health() != wire::Health::Up).map(|disk| disk.id))
+        };
+
+        let load = load::start(cluster);
+        device.configure(DiskFaults {
+            slow_ppm: 1_000_000,
+            slow_us: (200_000, 400_000),
+            ..Default::default()
+        });
+        wait_for(cluster, "the disk is suspect", |status| suspects(status) == [slow.0]).await;
+        assert!(has_reached(world, "a disk was far slower than its peers"));
+        load.end(cluster).await;
+
+        device.configure(DiskFaults::default());
+        wait_for(cluster, "the disk is healthy", |status| suspects(status).is_empty()).await;
+    });
+}
+
+/// The state is in another store than its snapshots, so the server starts, and has all objects.
+#[test]
+fn a_damaged_snapshot_is_dropped() {
+    let mut plan = small::plan(3);
+    plan.tunables.snapshot_every = 20;
+    scenario(plan, async |cluster, world| {
+        let _logs = logs::into_world(world);
+        small::put(cluster, "a", 1).await;
+        small::put_inline(cluster, 0..50, 1).await;
+        world.sleep(5 * SECOND).await;
+
+        let process = &cluster.metas()[0].process;
+        let stores = process.host().kvs();
+        for name in stores.stores().iter().filter(|name| name.starts_with("snapshot-")) {
+            stores.damage(name, KvDamage::Root);
+        }
+        process.kill(Death::Process, SECOND);
+        world.sleep(20 * SECOND).await;
+
+        assert!(has_reached(world, "a snapshot was dropped"));
+        assert!(small::is_readable(cluster, "a", 1).await);
+    });
+}
+
+/// Another daemon has registered under a node's id, and has died. The node learns that from its heartbeat, and serves again.
+#[test]
+fn a_node_follows_its_dead_successor() {
+    scenario(small::plan(3), async |cluster, world| {
+        let _logs = logs::into_world(world);
+        small::put(cluster, "a", 1).await;
+        let id = cluster.nodes()[0].id;
+        let known = || small::metadata(cluster).machine.map().nodes()[&id].clone();
+        let before = known();
+
+        let successor = wire::RegisterNode {
+            node: id.0,
+            incarnation: before.incarnation.0 + 1,
+            site: before.site.to_string(),
+            rack: before.rack.to_string(),
+            address: "successor:7400".to_owned(),
+            ..Default::default()
+        };
+        let server = cluster.metas()[0].server().unwrap();
+        server.propose(wire::command::Action::RegisterNode(successor)).await.unwrap();
+        world.sleep(60 * SECOND).await;
+
+        assert!(has_reached(world, "a node was told to register again"));
+        assert_eq!(known().address, before.address);
+        assert!(small::is_readable(cluster, "a", 1).await);
+    });
+}
+
+/// All clocks jump ahead during an attack, and the servers restart meanwhile.
+#[test]
+fn operators_set_the_time_back() {
+    let recipe = "small,ransomware,all-clocks-jump=1000,transfer-leader=1000,grace-s=100000,order=thaw,intruder-ms=2000,storm-s=20";
+    let is_set_back = |seed| {
+        let options = RunOptions { seed, recipe: Some(recipe.parse().unwrap()), ..RunOptions::default() };
+        let report = run(&options, TraceOutput::Off);
+        assert!(report.findings.is_empty(), "seed {seed}: {:#?}", report.findings);
+        report.probes.contains_key("operators set cluster time back")
+    };
+    assert!((0..5).any(is_set_back));
+}
