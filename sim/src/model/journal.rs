@@ -128,6 +128,10 @@ fn changes_in(states: [&State; 2], tenant: &str, bucket: &str) -> Vec<Change> {
         });
         changes.push(Change::Versions(key.clone(), of_key));
     }
+    // A bucket goes after its last versions, also within one step of a restore.
+    if matches!(changes.first(), Some(Change::Settings(change)) if change[1].is_none()) {
+        changes.rotate_left(1);
+    }
     changes
 }
 

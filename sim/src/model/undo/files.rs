@@ -155,7 +155,7 @@ impl Replay {
         }
         // Others may take their edit back.
         let top = newest(&self.versions);
-        self.originals.retain(|(number, _)| Some(*number) != top);
+        self.possible_originals.extend(self.originals.extract_if(.., |(number, _)| Some(*number) == top));
     }
 }
 
