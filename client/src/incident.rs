@@ -58,6 +58,22 @@ impl<E: Env> Admin<E> {
         self.session.ask(list).await?.status.ok_or_else(|| Error::odd_reply("list-history"))
     }
 
+    /// Returns the traffic of a tenant by day, and that of each of its access keys and certificates, as one reply.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`]; `NoSuchTenant`, and `UpgradeNeeded` below level 5.
+    pub async fn traffic(&self, tenant: &TenantName) -> Result<wire::GetTrafficReply, Error> {
+        let page = |after| wire::GetTraffic { tenant: tenant.to_string(), after, only_days: false };
+        let mut all = self.session.ask(page(0)).await?;
+        while all.next != 0 {
+            let further = self.session.ask(page(all.next)).await?;
+            all.authors.extend(further.authors);
+            all.next = further.next;
+        }
+        Ok(all)
+    }
+
     /// Returns all pages of a tenant's activity and events since a time, as one reply. The events are in the order of time.
     ///
     /// # Errors

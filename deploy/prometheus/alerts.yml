@@ -362,6 +362,24 @@ groups:
           summary: "{{ $labels.place }}: A large part of an organisation’s files was deleted or replaced. This may be an attack. It seems to have begun after {{ $labels.as_of }}, by {{ $labels.actor }}{{ with $labels.bucket }}, in bucket {{ . }}{{ end }}. For the evidence, and the command that undoes it: clusterctl tenant incident {{ $labels.id }}"
           command: "clusterctl tenant freeze {{ $labels.id }}"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#mass_deletion"
+      - alert: CadoleMassRead
+        expr: "max by (code, id, place, actor) (cadole_problem{code=\"MASS_READ\"})"
+        for: 0s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: An unusually large part of an organisation’s files was downloaded. This may be a theft. The suspect is {{ $labels.actor }}."
+          command: "clusterctl tenant incident {{ $labels.id }}"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#mass_read"
+      - alert: CadoleForeignAddress
+        expr: "max by (code, id, place, actor) (cadole_problem{code=\"FOREIGN_ADDRESS\"})"
+        for: 0s
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: An organisation’s access key was tried from a network where it does not belong. It may be stolen. The suspect is {{ $labels.actor }}."
+          command: "clusterctl tenant incident {{ $labels.id }}"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#foreign_address"
       - alert: CadoleTenantFrozen
         expr: "max by (code, id, place) (cadole_problem{code=\"TENANT_FROZEN\"})"
         for: 0s

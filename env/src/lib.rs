@@ -13,8 +13,8 @@
 //! buffers, batches, an explicit flush) and above RocksDB (get, ordered scan, atomic batch, sync, checkpoint).
 //! These are narrow contracts, which a simulator can keep exactly.
 //!
-//! Only [`rpc`], [`rounds`] and [`fair`] have behaviour of their own: requests and replies over a [`Net`], their batching, and the
-//! turns of tenants.
+//! Only [`rpc`], [`rounds`], [`fair`] and [`traffic`] have behaviour of their own: requests and replies over a [`Net`], their batching,
+//! the turns of tenants, and the counts of their traffic.
 
 use std::future::Future;
 
@@ -36,6 +36,7 @@ pub mod rounds;
 pub mod rpc;
 pub mod spawn;
 pub mod storage;
+pub mod traffic;
 pub mod volume;
 
 pub use back_off::BackOff;

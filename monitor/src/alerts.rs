@@ -100,6 +100,7 @@ fn of_code(code: &Code) -> Alert {
             " It seems to have begun after {{ $labels.as_of }}, by {{ $labels.actor }}{{ with $labels.bucket }}, in bucket {{ . }}{{ end }}. \
              For the evidence, and the command that undoes it: clusterctl tenant incident {{ $labels.id }}",
         ),
+        "MASS_READ" | "FOREIGN_ADDRESS" => (", actor", " The suspect is {{ $labels.actor }}."),
         _ => ("", ""),
     };
     Alert {

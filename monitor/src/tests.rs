@@ -163,6 +163,21 @@ fn ledger(tenant: &str, change: impl FnOnce(&mut wire::Ledger)) -> wire::LedgerS
     wire::LedgerStatus { ledger: Some(ledger), deleted_bytes_max, row_bytes_max, ..Default::default() }
 }
 
+/// The healthy cluster, in which one stolen key has read a bucket, and another was refused.
+pub(crate) fn robbed() -> wire::GetStatusReply {
+    let theft = |key, read, refusals| wire::Theft {
+        actor: Some(wire::Actor::of_key(key)),
+        read,
+        refusals,
+        ..Default::default()
+    };
+    let thefts =
+        vec![theft("ONE", Some(wire::Quantity { versions: 1, bytes: 1 << 30 }), 0), theft("TWO", None, 1)];
+    let mut status = healthy();
+    status.protection.get_or_insert_default().ledgers = vec![ledger("dijon", |row| row.thefts = thefts)];
+    status
+}
+
 /// The healthy cluster, in which a stolen key deletes objects.
 pub(crate) fn attacked() -> wire::GetStatusReply {
     let actor = Some(wire::Actor { access_key: "CKSTOLEN4QX7M2PLW9AB".into(), ..Default::default() });

@@ -53,6 +53,7 @@ impl<E: DaemonEnv> Server<E> {
             env.spawn().spawn("serve", serving),
             env.spawn().spawn("agent", agent::run(node.clone())),
             env.spawn().spawn("load", agent::report_load(node.clone())),
+            env.spawn().spawn("traffic", agent::report_traffic(node.clone())),
             env.spawn().spawn("devices", devices::follow(node.clone())),
             env.spawn().spawn("work", work::run(node.clone())),
             env.spawn().spawn("reconcile", reconcile::run(node.clone())),

@@ -121,6 +121,9 @@ impl fmt::Display for Routine {
             Some(0) => parts.push("no other loss raises the alarm".to_owned()),
             Some(percent) => parts.push(format!("other losses raise the alarm at {percent} % in 24 hours")),
         }
+        if self.is_checked {
+            parts.push("its program reads all of it to check it".to_owned());
+        }
         if parts.is_empty() { f.write_str("none") } else { f.write_str(&parts.join("; ")) }
     }
 }

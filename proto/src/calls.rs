@@ -211,6 +211,7 @@ with_commands!({
 
     FindDeleted -> FindDeletedReply, "find-deleted", Meta, tenant, [Operator];
     ListHistory -> ListHistoryReply, "list-history", Meta, tenant, [Operator];
+    GetTraffic -> GetTrafficReply, "get-traffic", Meta, tenant, [Operator];
     PlanPurge -> PlanPurgeReply, "plan-purge", Meta, tenant, [Operator];
     PlanRestore -> PlanRestoreReply, "plan-restore", Meta, nobody, [Operator];
     TraceVersions -> TraceVersionsReply, "trace-versions", Meta, tenant, [Operator];
@@ -252,6 +253,12 @@ with_commands!({
     RaftTry -> RaftTryReply, "raft-try", Meta, nobody, [Meta];
 });
 
+/// Whether the entry could suspend an access key, or raise its alarm.
+fn counts_for_a_key(entry: &wire::TrafficEntry) -> bool {
+    let counts = wire::Traffic { is_unrecorded: false, ..entry.traffic.unwrap_or_default() };
+    entry.actor.iter().any(|actor| !actor.access_key.is_empty()) && counts != wire::Traffic::default()
+}
+
 /// The options of calls that fewer roles may use than the call itself, with these roles.
 fn restriction(call: &Call) -> Option<(&'static str, &'static [Access])> {
     use Access::{Gateway, Importer, Operator, Reader, Tenant, Writer};
@@ -287,6 +294,9 @@ fn restriction(call: &Call) -> Option<(&'static str, &'static [Access])> {
         }),
         Call::AddTenantKey(add) if add.origin() != wire::KeyOrigin::FirstUse => {
             Some(("adding a further key to a tenant", &[Operator]))
+        }
+        Call::NoteTraffic(note) if note.entries.iter().any(counts_for_a_key) => {
+            Some(("counting the traffic of access keys", &[Gateway]))
         }
         Call::NoteCalls(note) if !note.alarm.is_empty() => Some(("raising an alarm", &[Access::Meta])),
         Call::CommitObject(wire::CommitObject { precondition: Some(asked), .. })

@@ -32,6 +32,9 @@ pub struct Routine {
     /// Replaces the tenant's threshold; 0 for no alarm.
     #[prost(uint32, optional, tag = "2")]
     pub alarm_percent: ::core::option::Option<u32>,
+    /// Its program reads the whole bucket now and then, to check it.
+    #[prost(bool, tag = "3")]
+    pub is_checked: bool,
 }
 /// The losses of one bucket that count for its alarm.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -125,6 +128,31 @@ pub struct MassDeletion {
     #[prost(bool, tag = "8")]
     pub has_worked: bool,
 }
+/// From level 5 on: the alarm that an author has read unusually much, or that its key was used from outside its networks. It stays
+/// until an operator closes it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Theft {
+    #[prost(message, optional, tag = "1")]
+    pub actor: ::core::option::Option<Actor>,
+    /// That of the access key.
+    #[prost(string, tag = "2")]
+    pub description: ::prost::alloc::string::String,
+    /// The time from which the reads seem to belong to it.
+    #[prost(uint64, tag = "3")]
+    pub began_ms: u64,
+    /// The author's reads of the 24 hours before the alarm, and all since. `versions` is the number of gets.
+    #[prost(message, optional, tag = "4")]
+    pub read: ::core::option::Option<Quantity>,
+    /// The first buckets with unusual reads. There is none if the alarm is only about refusals.
+    #[prost(string, repeated, tag = "5")]
+    pub buckets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The first addresses of the clients that have read or were refused. New ones come first.
+    #[prost(string, repeated, tag = "6")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The requests from outside the key's networks.
+    #[prost(uint64, tag = "7")]
+    pub refusals: u64,
+}
 /// Keyed by the name of the tenant, so that it outlives the tenant as its deleted versions do.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Ledger {
@@ -169,6 +197,9 @@ pub struct Ledger {
     /// From level 5 on: the part of `losses` that counts for the alarm of the whole tenant.
     #[prost(message, repeated, tag = "15")]
     pub counted: ::prost::alloc::vec::Vec<LossHour>,
+    /// From level 5 on: one for each suspect author, in the order in which they were raised.
+    #[prost(message, repeated, tag = "16")]
+    pub thefts: ::prost::alloc::vec::Vec<Theft>,
 }
 /// A ledger with the leader's view of the free space.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3948,6 +3979,14 @@ pub struct AccessKey {
     pub suspended_ms: u64,
     #[prost(message, optional, tag = "12")]
     pub last_use: ::core::option::Option<KeyUse>,
+    /// From level 5 on: the key works only from these networks, such as `192.0.2.0/28`, unless there is none. They are sealed with the secret.
+    #[prost(string, repeated, tag = "13")]
+    pub networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// From level 5 on, and no part of a new key: the bytes that it may read in 24 hours, or 0; and its reads since it has that limit.
+    #[prost(uint64, tag = "14")]
+    pub read_bytes_max: u64,
+    #[prost(message, repeated, tag = "15")]
+    pub reads: ::prost::alloc::vec::Vec<LossHour>,
 }
 /// A permission of an access key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5573,6 +5612,9 @@ pub struct SetLossRules {
     /// From level 5 on: ends only the alarms of these authors.
     #[prost(message, repeated, tag = "6")]
     pub clears: ::prost::alloc::vec::Vec<Actor>,
+    /// From level 5 on: ends the alarms for the reads of these authors. Those of a credential that still works count as usual from then on.
+    #[prost(message, repeated, tag = "7")]
+    pub clears_thefts: ::prost::alloc::vec::Vec<Actor>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetLossRulesReply {}
@@ -5588,6 +5630,9 @@ pub struct SetAccessKey {
     pub limit: ::core::option::Option<LossLimit>,
     #[prost(bool, optional, tag = "4")]
     pub is_suspended: ::core::option::Option<bool>,
+    /// From level 5 on: replaces the limit on reads. 0 removes it.
+    #[prost(uint64, optional, tag = "5")]
+    pub read_bytes_max: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetAccessKeyReply {}
@@ -6736,6 +6781,224 @@ pub struct RaftHandOverReply {}
 pub struct RaftJoin {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftJoinReply {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Traffic {
+    /// The gets of objects or ranges, and the bytes that were sent for them.
+    #[prost(uint64, tag = "1")]
+    pub reads: u64,
+    #[prost(uint64, tag = "2")]
+    pub read_bytes: u64,
+    /// The puts of objects or parts, and their bytes.
+    #[prost(uint64, tag = "3")]
+    pub writes: u64,
+    #[prost(uint64, tag = "4")]
+    pub written_bytes: u64,
+    /// Requests with a valid signature that came from outside the networks of their access key.
+    #[prost(uint64, tag = "5")]
+    pub refusals: u64,
+    /// A gateway that stores no records of reads has served the access key. If it is older than 0.5.0, it has counted nothing either.
+    #[prost(bool, tag = "6")]
+    pub is_unrecorded: bool,
+}
+/// A gateway or a daemon reports the traffic since its last report.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NoteTraffic {
+    /// The holder of the sender's certificate. The leader sets it.
+    #[prost(string, tag = "1")]
+    pub reporter: ::prost::alloc::string::String,
+    /// A random number of the process.
+    #[prost(fixed64, tag = "2")]
+    pub instance: u64,
+    /// A process repeats a report until it has an answer, and gives the next one a higher number. So each report counts once.
+    #[prost(uint64, tag = "3")]
+    pub sequence: u64,
+    /// At most `traffic::ENTRIES_MAX`.
+    #[prost(message, repeated, tag = "4")]
+    pub entries: ::prost::alloc::vec::Vec<TrafficEntry>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrafficEntry {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub actor: ::core::option::Option<Actor>,
+    /// Each of these two is empty if it is not known.
+    #[prost(string, tag = "3")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "5")]
+    pub traffic: ::core::option::Option<Traffic>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteTrafficReply {
+    /// The access keys of the report that are suspended or removed. The gateway ends their downloads.
+    #[prost(string, repeated, tag = "1")]
+    pub stopped_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The row of a certificate's holder that reports traffic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Reporter {
+    /// The one that has reported last comes last.
+    #[prost(message, repeated, tag = "1")]
+    pub processes: ::prost::alloc::vec::Vec<LastReport>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LastReport {
+    #[prost(fixed64, tag = "1")]
+    pub instance: u64,
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+}
+/// The traffic of one hour, or of one day in UTC.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrafficPeriod {
+    /// Hours or days since 1970.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(message, optional, tag = "2")]
+    pub traffic: ::core::option::Option<Traffic>,
+}
+/// The row that lists the authors of a tenant's traffic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TrafficAuthors {
+    /// The last day with traffic, by the id of the author.
+    #[prost(btree_map = "fixed64, uint64", tag = "1")]
+    pub last_days: ::prost::alloc::collections::BTreeMap<u64, u64>,
+}
+/// The row of one access key or certificate, or of the anonymous readers of a tenant.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AuthorTraffic {
+    /// `first_ms` is the time of its first traffic.
+    #[prost(message, optional, tag = "1")]
+    pub author: ::core::option::Option<Author>,
+    /// The last 24 hours and 35 days, the oldest first. Those without traffic are left out.
+    #[prost(message, repeated, tag = "2")]
+    pub hours: ::prost::alloc::vec::Vec<TrafficPeriod>,
+    #[prost(message, repeated, tag = "3")]
+    pub days: ::prost::alloc::vec::Vec<TrafficPeriod>,
+    /// The one that was used last comes last.
+    #[prost(message, repeated, tag = "4")]
+    pub addresses: ::prost::alloc::vec::Vec<ClientAddress>,
+    /// The reads that the alarm judges. Queries leave them out.
+    #[prost(message, repeated, tag = "5")]
+    pub watched: ::prost::alloc::vec::Vec<WatchedReads>,
+}
+/// An IPv6 address stands for its whole /64, since computers change the rest daily.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientAddress {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub first_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub last_ms: u64,
+    /// The time of the last read; 0 for none.
+    #[prost(uint64, tag = "4")]
+    pub read_ms: u64,
+    /// All its requests were refused, since it lies outside the networks of the key.
+    #[prost(bool, tag = "5")]
+    pub is_refused: bool,
+    /// It was in use on the author's first day, or when an operator closed a false alarm.
+    #[prost(bool, tag = "6")]
+    pub is_accepted: bool,
+}
+/// An author's reads of 24 hours in one bucket. `LossHour.versions` is the number of gets.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchedReads {
+    /// Empty for the sum of the buckets that have the tenant's threshold.
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub hours: ::prost::alloc::vec::Vec<LossHour>,
+    /// The part of them that came from new addresses.
+    #[prost(message, repeated, tag = "3")]
+    pub new_hours: ::prost::alloc::vec::Vec<LossHour>,
+    /// The largest share of the bucket's bytes that was read in 24 hours during the open alarm.
+    #[prost(uint32, tag = "4")]
+    pub peak_percent: u32,
+    /// The share up to which an operator has accepted reads, by closing a false alarm.
+    #[prost(uint32, tag = "5")]
+    pub accepted_percent: u32,
+}
+/// Returns the traffic of a tenant.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetTraffic {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// `next` of the previous page.
+    #[prost(fixed64, tag = "2")]
+    pub after: u64,
+    /// Leaves out the authors.
+    #[prost(bool, tag = "3")]
+    pub only_days: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetTrafficReply {
+    /// Only on the first page: the last 400 days, the oldest first. Those without traffic are left out.
+    #[prost(message, repeated, tag = "1")]
+    pub days: ::prost::alloc::vec::Vec<TrafficPeriod>,
+    #[prost(message, repeated, tag = "2")]
+    pub authors: ::prost::alloc::vec::Vec<AuthorTraffic>,
+    /// 0 on the last page.
+    #[prost(fixed64, tag = "3")]
+    pub next: u64,
+    #[prost(uint64, tag = "4")]
+    pub now_ms: u64,
+}
+/// The content of an object in the bucket of records: all that one gateway process has sent to the holders of access keys in a period.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadRecords {
+    /// `traffic::RECORDS_FORMAT`.
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(string, tag = "2")]
+    pub gateway: ::prost::alloc::string::String,
+    /// A random number of the process.
+    #[prost(fixed64, tag = "3")]
+    pub instance: u64,
+    /// The period, by cluster time. The process's next one begins where this one ends.
+    #[prost(uint64, tag = "4")]
+    pub from_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub until_ms: u64,
+    /// The process has stopped, and has served nothing later.
+    #[prost(bool, tag = "6")]
+    pub is_last: bool,
+    #[prost(message, repeated, tag = "7")]
+    pub reads: ::prost::alloc::vec::Vec<ReadRecord>,
+}
+/// A get or a copy. A long download has a record in each period.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadRecord {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub access_key: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "6")]
+    pub version: u64,
+    /// The size of the whole object, and the bytes that were sent.
+    #[prost(uint64, tag = "7")]
+    pub size: u64,
+    #[prost(uint64, tag = "8")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "9")]
+    pub first_ms: u64,
+    #[prost(uint64, tag = "10")]
+    pub last_ms: u64,
+    /// The download has begun in an earlier period.
+    #[prost(bool, tag = "11")]
+    pub is_continued: bool,
+    /// `bucket/key` for a copy within the tenant, which sends no bytes.
+    #[prost(string, tag = "12")]
+    pub copied_to: ::prost::alloc::string::String,
+}
 /// The body of `POST /portal/v1`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PortalRequest {
@@ -6750,7 +7013,7 @@ pub struct PortalRequest {
     pub form_id: u64,
     #[prost(
         oneof = "portal_request::Call",
-        tags = "10, 11, 20, 21, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 60, 61, 65, 66, 67, 70, 71, 72, 73"
+        tags = "10, 11, 20, 21, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 60, 61, 62, 65, 66, 67, 70, 71, 72, 73, 74"
     )]
     pub call: ::core::option::Option<portal_request::Call>,
 }
@@ -6827,6 +7090,9 @@ pub mod portal_request {
         Authors(super::PortalListAuthors),
         #[prost(message, tag = "61")]
         Losses(super::PortalEmpty),
+        /// The tenant of the query is ignored.
+        #[prost(message, tag = "62")]
+        Traffic(super::GetTraffic),
         /// Calls of restorers and administrators that need level 5.
         #[prost(message, tag = "65")]
         SearchFiles(super::PortalSearchFiles),
@@ -6844,6 +7110,8 @@ pub mod portal_request {
         StartUndo(super::PortalUndo),
         #[prost(message, tag = "73")]
         SetRoutine(super::PortalSetRoutine),
+        #[prost(message, tag = "74")]
+        BindKey(super::PortalBindKey),
     }
 }
 /// The body of the response.
@@ -6851,7 +7119,7 @@ pub mod portal_request {
 pub struct PortalReply {
     #[prost(
         oneof = "portal_reply::Answer",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
     )]
     pub answer: ::core::option::Option<portal_reply::Answer>,
 }
@@ -6901,6 +7169,8 @@ pub mod portal_reply {
         Changes(super::TraceVersionsReply),
         #[prost(message, tag = "21")]
         Checked(super::PortalChecked),
+        #[prost(message, tag = "22")]
+        Traffic(super::GetTrafficReply),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7399,13 +7669,24 @@ pub struct PortalCreateKey {
     #[prost(uint32, tag = "4")]
     pub days: u32,
 }
-/// Makes a key with the description, the rights and the limit of another one. That key works until it ends or is removed.
+/// Makes a key with the description, the rights, the networks and the limits of another one. That key works until it ends or is removed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PortalReplaceKey {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub days: u32,
+}
+/// Like `PortalReplaceKey`, with other networks. It is a call of its own, since an older gateway would drop a further field.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalBindKey {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub days: u32,
+    /// At least one.
+    #[prost(string, repeated, tag = "3")]
+    pub networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PortalNewKey {
@@ -8568,7 +8849,7 @@ pub struct Command {
     pub following: ::prost::alloc::vec::Vec<Command>,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 156, 157, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 158, 159, 160, 161, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 170, 171, 172, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 156, 157, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 158, 159, 160, 161, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 170, 171, 172, 173, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -8722,6 +9003,8 @@ pub mod command {
         ClearDisk(super::ClearDisk),
         #[prost(message, tag = "172")]
         Withdraw(super::Withdraw),
+        #[prost(message, tag = "173")]
+        NoteTraffic(super::NoteTraffic),
         #[prost(message, tag = "67")]
         StagePiece(super::StagePiece),
         #[prost(message, tag = "68")]
@@ -8934,7 +9217,7 @@ pub struct NoteScrub {
 pub struct Outcome {
     #[prost(
         oneof = "outcome::Outcome",
-        tags = "1, 2, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
+        tags = "1, 2, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
     )]
     pub outcome: ::core::option::Option<outcome::Outcome>,
 }
@@ -8977,6 +9260,8 @@ pub mod outcome {
         ManagePortal(super::ManagePortalReply),
         #[prost(message, tag = "25")]
         Withdraw(super::WithdrawReply),
+        #[prost(message, tag = "26")]
+        NoteTraffic(super::NoteTrafficReply),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9866,7 +10151,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 281, 282, 283, 284, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 280, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 281, 282, 283, 284, 285, 286, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 280, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -9998,6 +10283,10 @@ pub mod request {
         FetchKeys(super::FetchKeys),
         #[prost(message, tag = "284")]
         RelayKeys(super::RelayKeys),
+        #[prost(message, tag = "285")]
+        NoteTraffic(super::NoteTraffic),
+        #[prost(message, tag = "286")]
+        GetTraffic(super::GetTraffic),
         #[prost(message, tag = "95")]
         GetUpgrade(super::GetUpgrade),
         #[prost(message, tag = "96")]
@@ -10185,7 +10474,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 281, 282, 283, 284, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 280, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "10, 20, 21, 23, 24, 25, 180, 256, 257, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 281, 282, 283, 284, 285, 286, 95, 96, 97, 98, 99, 120, 122, 123, 125, 126, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 179, 160, 161, 162, 163, 258, 280, 259, 260, 261, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 270, 271, 272, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -10315,6 +10604,10 @@ pub mod response {
         FetchKeys(super::FetchKeysReply),
         #[prost(message, tag = "284")]
         RelayKeys(super::RelayKeysReply),
+        #[prost(message, tag = "285")]
+        NoteTraffic(super::NoteTrafficReply),
+        #[prost(message, tag = "286")]
+        GetTraffic(super::GetTrafficReply),
         #[prost(message, tag = "95")]
         GetUpgrade(super::GetUpgradeReply),
         #[prost(message, tag = "96")]

@@ -11,7 +11,7 @@
 //! | 2 | 0.2.0 | levels themselves, removal of buckets and tenants, S3 properties, packs of small shards, protection, growth of profiles |
 //! | 3 | 0.3.0 | checks of gateways' decisions in `apply`, rate limits of tenants, bounded audit of tenants' settings, recovery from attacks and wrong clocks, shared entries of the log, vaults, keys of tenants, the portal |
 //! | 4 | 0.4.0 | restores that keep object lock and versioning together, bounds on settings, markers and uploads, counted extensions of locks, widely spread groups, confirmed labels, changes of profiles, times of arrival, restores of a prefix, further guards of vaults, tombstones of tenants, maintenance and limits of nodes, histories of disks, quotas for long puts, public access, the right to delete versions, undeletes and settings in the portal, recoding |
-//! | 5 | 0.5.0 | repeated completions of uploads that store nothing, policies for single objects, charges of tenants for all their rows, turns of tenants in purges, further checks of the portal and of imports in `apply`, authors of changes, restores by author, alarms by bucket and author, routines of buckets, exact restores from a vault, times of decisions, take-overs by tenant, corrections of recodings and of ended tasks, cleared warnings of disks |
+//! | 5 | 0.5.0 | repeated completions of uploads that store nothing, policies for single objects, charges of tenants for all their rows, turns of tenants in purges, further checks of the portal and of imports in `apply`, authors of changes, restores by author, alarms by bucket and author, routines of buckets, exact restores from a vault, times of decisions, take-overs by tenant, corrections of recodings and of ended tasks, cleared warnings of disks, traffic and the alarm for reads, networks of access keys |
 
 use std::fmt;
 
@@ -90,6 +90,8 @@ impl Level {
     pub const CORRECTIONS: Self = Self(5);
     /// The first level at which clients withdraw unanswered commands, and services put no plain object into a bucket that encrypts.
     pub const SERVICES: Self = Self(5);
+    /// The first level at which traffic is counted and judged, and access keys have networks and limits on reads.
+    pub const TRAFFIC: Self = Self(5);
     /// The newest level that this software knows.
     pub const NEWEST: Self = Self(5);
 

@@ -34,6 +34,7 @@ mod lock;
 #[doc(hidden)]
 pub mod marks;
 pub mod name;
+pub mod network;
 mod pages;
 pub mod portal;
 pub mod public;
@@ -46,6 +47,7 @@ mod statement;
 mod task;
 pub mod text;
 pub mod time;
+pub mod traffic;
 pub mod units;
 
 pub use address::check_address;

@@ -78,6 +78,7 @@ impl Call {
             | Self::PreviewUndo(_)
             | Self::StartUndo(_)
             | Self::SetRoutine(_) => Level::AUTHORS,
+            Self::Traffic(_) | Self::BindKey(_) => Level::TRAFFIC,
             _ => Level::PORTAL,
         }
     }
@@ -109,6 +110,7 @@ impl Call {
             Self::Bucket(_) => ("bucket", Member, false),
             Self::Authors(_) => ("authors", Member, false),
             Self::Losses(_) => ("losses", Member, false),
+            Self::Traffic(_) => ("traffic", Member, false),
             Self::CreateBucket(_) => ("create-bucket", Administrator, true),
             Self::SetBucket(set) if set.new.is_some() => ("create-bucket", Administrator, true),
             Self::SetBucket(_) => ("set-bucket", Administrator, true),
@@ -127,6 +129,7 @@ impl Call {
             Self::EnableVersioning(_) => ("enable-versioning", Administrator, true),
             Self::CreateKey(_) => ("create-key", Administrator, true),
             Self::ReplaceKey(_) => ("replace-key", Administrator, true),
+            Self::BindKey(_) => ("bind-key", Administrator, true),
             Self::RemoveKey(_) => ("remove-key", Administrator, true),
             Self::Invite(_) => ("invite", Administrator, true),
             Self::RemovePerson(_) => ("remove-person", Administrator, true),

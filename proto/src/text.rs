@@ -73,6 +73,13 @@ pub fn shell_word(text: &str) -> String {
     format!("'{}'", text.replace('\'', "'\\''"))
 }
 
+/// A cell of a CSV file that every spreadsheet takes for text.
+pub fn spreadsheet_cell(text: &str) -> String {
+    // Without the apostrophe, a spreadsheet would run `=1+1`, and turn `007` into a number.
+    let guard = if text.starts_with(|first: char| !first.is_alphabetic()) { "'" } else { "" };
+    format!("\"{guard}{}\"", printable(text).replace('"', "\"\""))
+}
+
 /// Encodes each byte as two hexadecimal digits in lower case.
 pub fn hex(bytes: &[u8]) -> String {
     let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);

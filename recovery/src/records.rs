@@ -166,11 +166,15 @@ impl<E: Env> Guide<E> {
             let is_distrusted =
                 tenant.without.as_ref().is_some_and(|it| it.distrusts(&key.id, key.created_ms));
             let is_suspended = key.suspended_ms != 0 || is_distrusted || found.suspended_ms >= point_ms;
-            if (found.limit, found.suspended_ms != 0) != (key.limit, is_suspended) {
+            // A cluster below level 5 has no limits on reads, and refuses the field.
+            let read_bytes_max = Some(key.read_bytes_max).filter(|max| *max != found.read_bytes_max);
+            if (found.limit, found.suspended_ms != 0) != (key.limit, is_suspended) || read_bytes_max.is_some()
+            {
                 let limit = Some(key.limit.unwrap_or_default());
                 let set = wire::SetAccessKey {
                     id: key.id,
                     limit,
+                    read_bytes_max,
                     is_suspended: Some(is_suspended),
                     ..Default::default()
                 };

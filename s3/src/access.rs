@@ -1,6 +1,7 @@
 //! Authentication by access key, and authorization by its grants.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use env::fair::Party;
 use env::{Clock, Env, Lock, Monotonic, SharedLock};
 use keys::{KeyId, SealingKeyRing};
 use proto::limits::ACCESS_KEY_BYTES_MAX;
+use proto::network::Network;
 use proto::text::quoted;
 use proto::wire::{AccessKey, Grant, RateLimit, Right};
 use proto::{BucketName, ProfileName, TenantName};
@@ -21,6 +23,7 @@ use crate::health::Health;
 use crate::key_cache::KeyCache;
 use crate::limits::{Limits, RateOwner, Resources};
 use crate::public::{PublicBucket, PublicLookups};
+use crate::records::Journal;
 
 /// How long a gateway uses cached access keys and settings of buckets.
 pub(crate) const CACHE_TTL: Duration = Duration::from_secs(10);
@@ -42,6 +45,7 @@ struct GatewayState<E: Env> {
     settings: Settings,
     keys: SharedLock<BTreeMap<String, CachedKey>>,
     key_uses: Lock<KeyUses>,
+    journal: Lock<Journal>,
     lookups: Semaphore,
     public_lookups: PublicLookups,
     buckets: Lock<BucketCache>,
@@ -90,6 +94,12 @@ pub struct Caller {
     pub(crate) has_tenant_keys: bool,
     /// The bucket of an anonymous reader.
     pub public: Option<Arc<PublicBucket>>,
+    /// The key works only from these networks, unless there is none.
+    pub(crate) networks: Arc<[Network]>,
+    /// The address of the client, once [`Gateway::accept`] has checked it.
+    pub(crate) address: Option<IpAddr>,
+    /// The cluster has confirmed the access key at this time, or later.
+    pub(crate) valid_at: Monotonic,
 }
 
 impl<E: Env> Gateway<E> {
@@ -98,6 +108,7 @@ impl<E: Env> Gateway<E> {
         let (resources, lookups) = (Resources::new(&settings.limits), Semaphore::new(LOOKUPS_MAX));
         let (keys, key_uses, buckets, health) = Default::default();
         Self(Arc::new(GatewayState {
+            journal: Lock::new(Journal::new(cluster.now())),
             env,
             cluster,
             key_cache: SharedLock::new(KeyCache::new(ring)),
@@ -135,6 +146,14 @@ impl<E: Env> Gateway<E> {
 
     pub(crate) fn forget_access_keys(&self) {
         self.0.keys.write().clear();
+    }
+
+    pub(crate) fn forget_access_key(&self, id: &str) {
+        self.0.keys.write().remove(id);
+    }
+
+    pub(crate) fn journal(&self) -> &Lock<Journal> {
+        &self.0.journal
     }
 
     pub(crate) fn key_uses(&self) -> &Lock<KeyUses> {
@@ -214,7 +233,7 @@ impl<E: Env> Gateway<E> {
         }
         let since = self.0.env.clock().now();
         let signer = match self.0.cluster.access_key(id).await {
-            Ok(key) => self.open(key).map(Arc::new),
+            Ok(key) => self.open(key, since).map(Arc::new),
             Err(error) => Err(error.into()),
         };
         // An unavailable cluster is not cached.
@@ -233,7 +252,7 @@ impl<E: Env> Gateway<E> {
         signer
     }
 
-    fn open(&self, key: AccessKey) -> Result<Signer, Error> {
+    fn open(&self, key: AccessKey, valid_at: Monotonic) -> Result<Signer, Error> {
         let secret = self.ring().open_secret(&key);
         self.0.health.note_unsealing(secret.is_ok());
         let secret = secret.map_err(|error| {
@@ -244,7 +263,11 @@ impl<E: Env> Gateway<E> {
         })?;
         let has_tenant_keys = KeyId::of_sealed(&key.sealed_secret).is_some();
         let rate_limit = key.rate_limit.unwrap_or_default();
+        let networks = key.networks.iter().map(|network| network.parse()).collect::<Result<_, _>>()?;
         let caller = Caller {
+            networks,
+            address: None,
+            valid_at,
             tenant: key.tenant.parse()?,
             key: Some(key.id),
             grants: key.grants,
@@ -273,6 +296,25 @@ impl Caller {
             rate_limit: public.settings.rate_limit.unwrap_or_default(),
             has_tenant_keys: false,
             public: Some(Arc::new(public)),
+            networks: Arc::default(),
+            address: None,
+            valid_at: Monotonic::default(),
+        }
+    }
+
+    /// The gateway itself, or an operator, in the bucket of the records of reads.
+    pub(crate) fn of_records(tenant: TenantName, bucket: &str) -> Self {
+        let rights = vec![Right::Read.into(), Right::Write.into()];
+        Self {
+            tenant,
+            key: None,
+            grants: vec![Grant { bucket: bucket.to_owned(), rights, ..Default::default() }],
+            rate_limit: RateLimit::default(),
+            has_tenant_keys: false,
+            public: None,
+            networks: Arc::default(),
+            address: None,
+            valid_at: Monotonic::default(),
         }
     }
 
@@ -437,9 +479,8 @@ mod tests {
             tenant,
             key,
             grants,
-            rate_limit: RateLimit::default(),
             has_tenant_keys: true,
-            public: None,
+            ..Caller::of_records("other".parse().unwrap(), "")
         };
         let [backup, other] = ["backup", "other"].map(|name| name.parse().unwrap());
         for (right, bucket, key, is_allowed) in [

@@ -72,20 +72,23 @@ impl KeyUses {
 
 impl<E: Env> Gateway<E> {
     /// Notes that a client at `address` has sent a request whose signature is right. This method sends no request.
-    pub fn note_key_use(&self, caller: &Caller, address: Option<IpAddr>) {
+    pub(crate) fn note_key_use(&self, caller: &Caller, address: Option<IpAddr>) {
         if let Some(id) = &caller.key {
             let time = self.cluster().now();
             self.key_uses().lock().note(id, time, address);
         }
     }
 
-    /// Reports the noted uses, the gateway's sealing keys and its load to the cluster until the future is dropped. Dropping it loses no note.
+    /// Reports the noted uses, the traffic, the gateway's sealing keys and its load, and stores the records of reads, until the future
+    /// is dropped. Dropping it loses no note.
     pub async fn report_key_uses(&self) -> Infallible {
         tokio::select! {
             biased;
             never = self.report_sealing_keys() => never,
             never = self.report_uses() => never,
             never = self.report_load() => never,
+            never = self.report_traffic() => never,
+            never = self.store_records() => never,
         }
     }
 
@@ -106,11 +109,13 @@ impl<E: Env> Gateway<E> {
         }
     }
 
-    /// Reports all noted uses, as far as that is possible within a second. A gateway calls this before it stops.
+    /// Reports all noted uses and traffic, and stores the last records, as far as that is possible within a second. A gateway calls this before it stops.
     pub async fn report_last_key_uses(&self) {
         let clock = self.env().clock();
         let later = clock.now().after(QUIET_FOR);
-        let reports = async { while self.report_due(later).await == Ok(true) {} };
+        let uses = async { while self.report_due(later).await == Ok(true) {} };
+        let reports =
+            async { tokio::join!(biased; uses, self.report_last_traffic(), self.store_last_records()) };
         // The stop does not wait for a cluster that is unresponsive.
         let _ = clock.timeout(LAST_WITHIN, reports).await;
     }

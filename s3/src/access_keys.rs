@@ -3,9 +3,10 @@
 use client::Cluster;
 use env::{Env, Rng};
 use keys::{KeyError, SealingKeyRing, ensure_tenant_key};
-use proto::BucketName;
+use proto::network::Network;
 use proto::text::hex;
 use proto::wire::{AccessKey, Grant, Right};
+use proto::{BucketName, InvalidInput};
 
 /// Prefix of the ids of new keys.
 const ID: &str = "CADOLE";
@@ -50,7 +51,16 @@ pub fn random(rng: &impl Rng) -> (String, String) {
     (format!("{ID}{}", hex(id).to_uppercase()), hex(secret))
 }
 
-/// Seals the secret of an access key that has its id, tenant, grants and expiry. The tenant gets its tenant key if it has none.
+/// The networks of a new key, as the cluster stores them. Each text may have several.
+///
+/// # Errors
+///
+/// See [`Network::of_key`].
+pub fn networks(typed: &[String]) -> Result<Vec<String>, InvalidInput> {
+    Ok(Network::of_key(typed.iter().map(String::as_str))?.iter().map(ToString::to_string).collect())
+}
+
+/// Seals the secret of an access key that has its id, tenant, grants, networks and expiry. The tenant gets its tenant key if it has none.
 ///
 /// # Errors
 ///

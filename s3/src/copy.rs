@@ -149,8 +149,8 @@ impl<E: Env> RequestContext<E> {
     ) -> Result<Option<(PutResult, Option<String>)>, Error> {
         let source_bucket = self.bucket(Right::Read, from_bucket, from.key.as_bytes())?;
         let (head, _) = self.head_object(from_bucket, from.clone()).await.map_err(of_source)?;
-        let source = head.object;
         let is_itself = from_bucket == to_bucket && from.key == *key && from.version == 0;
+        let source = head.object.clone();
         if is_itself && !options.changes_something() {
             let text = "an object cannot be copied onto itself without a change: replace its metadata, tags, storage class or encryption";
             return Err(Error::new(Code::InvalidRequest, text));
@@ -166,6 +166,7 @@ impl<E: Env> RequestContext<E> {
             }
             target.precondition = unchanged;
         }
+        self.record_copy(from_bucket, &head, (to_bucket, key.as_str()));
         let will_store_key = self.stores_key(target.bucket.name(), &attributes.encryption).await?;
         let has_checksum = |kind| source.facts.checksum_kind() == kind && !source.facts.checksum_of_parts;
         let can_share = will_store_key.is_some()

@@ -16,6 +16,7 @@ use crate::error::{Code, Error};
 use crate::etag::{self, Matches};
 use crate::limits::Transfer;
 use crate::memory::Purpose;
+use crate::traffic::CountedGet;
 use crate::versions;
 
 /// How often a get restarts when other requests keep replacing the object.
@@ -236,6 +237,8 @@ pub struct ObjectReader<E: Env> {
     /// Boxed, because it is large and a copy moves it many times.
     stream: Box<ObjectStream<E>>,
     transfer: Transfer<E>,
+    /// `None` if the bytes stay in the cluster.
+    counted: Option<Box<CountedGet<E>>>,
 }
 
 impl<E: Env> ObjectReader<E> {
@@ -243,12 +246,16 @@ impl<E: Env> ObjectReader<E> {
     ///
     /// # Errors
     ///
-    /// The object is incomplete, or not authentic.
+    /// The object is incomplete, or not authentic; or the access key was stopped meanwhile.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         if !self.fill().await? {
             return Ok(None);
         }
-        Ok(Some(self.transfer.pass(&mut self.pending).await))
+        let bytes = self.transfer.pass(&mut self.pending).await;
+        if let Some(counted) = &mut self.counted {
+            counted.admit(bytes.len() as u64).await?;
+        }
+        Ok(Some(bytes))
     }
 
     /// The number of bytes that are read in all.
@@ -300,7 +307,13 @@ impl<E: Env> RequestContext<E> {
     ///
     /// `NoSuchKey`, `NoSuchBucket`, `InvalidRange`, `PreconditionFailed`, `NotModified`, `AccessDenied`, `SlowDown`.
     pub async fn get_object(&self, bucket: &str, request: GetRequest) -> Result<ObjectReader<E>, Error> {
-        self.read_object(bucket, request, Purpose::Get).await
+        let mut reader = self.read_object(bucket, request, Purpose::Get).await?;
+        reader.counted = self.count_get(bucket, &reader.head).map(Box::new);
+        // An empty object has no piece, and a stopped key should get a refusal instead of a broken body.
+        if let Some(counted) = &mut reader.counted {
+            counted.admit(0).await?;
+        }
+        Ok(reader)
     }
 
     /// Reads the source of a copy.
@@ -343,7 +356,8 @@ impl<E: Env> RequestContext<E> {
             // Until the first read, the stream may switch to a newer version with a different size and ETag.
             if stream.info().version == version {
                 let (stream, pending) = (Box::new(stream), Bytes::new());
-                let mut reader = ObjectReader { head, range, decryption, pending, stream, transfer };
+                let mut reader =
+                    ObjectReader { head, range, decryption, pending, stream, transfer, counted: None };
                 reader.receive(first.unwrap_or_default());
                 // An error in the first segments becomes the status of the response.
                 reader.fill().await?;

@@ -7,6 +7,7 @@
 //! HTTP and XML belong to the program `bin/cadole-s3`, so all of this crate runs in the simulator.
 //!
 //! * [`access`]: authentication and grants. [`access_keys`]: new access keys. `access_key_use`: reports of their last use.
+//! * `traffic`: the counts of each key, and its networks. [`records`]: which objects each key has read.
 //! * [`encryption`]: which requests encrypt, and with which key. `key_cache`: the keys in a gateway's memory. The keys themselves and
 //!   the cipher are in the crate [`keys`].
 //! * [`digest`]: MD5 and the other checksums, computed beside the put, and compared before anything becomes visible.
@@ -43,6 +44,8 @@ pub mod portal;
 pub mod public;
 pub mod put;
 mod rate;
+pub mod records;
+mod traffic;
 pub mod uploads;
 pub mod veeam;
 pub mod versions;

@@ -217,9 +217,9 @@ impl<E: Env> Transfer<E> {
         pending.split_to(usize::try_from(bytes).unwrap_or(pending.len()))
     }
 
-    /// The bytes of `source` as they pass through this transfer.
-    pub(crate) fn of<S>(self, source: S) -> Metered<E, S> {
-        Metered { transfer: self, source, pending: Bytes::new() }
+    /// The bytes of a client's `source` as they pass through this transfer.
+    pub(crate) fn of<S>(self, context: &RequestContext<E>, source: S) -> Metered<E, S> {
+        Metered { transfer: self, source, pending: Bytes::new(), context: context.clone(), received_bytes: 0 }
     }
 }
 
@@ -228,12 +228,22 @@ pub(crate) struct Metered<E: Env, S> {
     transfer: Transfer<E>,
     source: S,
     pending: Bytes,
+    context: RequestContext<E>,
+    received_bytes: u64,
+}
+
+/// A put that fails has used the network, too.
+impl<E: Env, S> Drop for Metered<E, S> {
+    fn drop(&mut self) {
+        self.context.count_put(self.received_bytes);
+    }
 }
 
 impl<E: Env, S: Source> Source for Metered<E, S> {
     async fn read(&mut self, max: usize) -> Result<Option<Bytes>, SourceError> {
         if self.pending.is_empty() {
             let Some(piece) = self.source.read(max).await? else { return Ok(None) };
+            self.received_bytes += piece.len() as u64;
             self.pending = piece;
         }
         Ok(Some(self.transfer.pass(&mut self.pending).await))

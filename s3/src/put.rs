@@ -157,7 +157,7 @@ impl<E: Env> RequestContext<E> {
         let length = expected.size.or(expected.size_max.filter(|bytes| *bytes < BOUND_AS_HINT_MAX));
         let transfer = self.begin_put(length).await?;
         let target = target.borrowing_from(transfer.memory());
-        match self.write_object(&target, transfer.of(source), attributes, expected).await {
+        match self.write_object(&target, transfer.of(self, source), attributes, expected).await {
             Err(error) if error.code == Code::PreconditionFailed => Err(conflict(&target, &condition).await),
             put => put,
         }

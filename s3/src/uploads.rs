@@ -93,7 +93,7 @@ impl<E: Env> RequestContext<E> {
         let created = self.check_part(upload_ref, number).await?;
         let transfer = self.begin_put(expected.size).await?;
         let memory = transfer.memory();
-        self.write_part(upload_ref, (created, number), transfer.of(source), memory, expected).await
+        self.write_part(upload_ref, (created, number), transfer.of(self, source), memory, expected).await
     }
 
     /// The checks that need no byte of the part. Returns the S3 metadata of the upload, which never changes.
@@ -155,12 +155,14 @@ impl<E: Env> RequestContext<E> {
         from: (&str, GetRequest),
     ) -> Result<(PutResult, Option<String>), Error> {
         let (created, range) = (self.check_part(upload_ref, number).await?, from.1.range);
-        let reader = self.read_source(from.0, from.1).await.map_err(of_source)?;
+        let (from_bucket, request) = from;
+        let reader = self.read_source(from_bucket, request).await.map_err(of_source)?;
         let (version, size) = (reader.head.version.clone(), reader.head.object.info.size);
         if matches!(range, Some(RangeSpec::From(_, Some(last))) if last >= size) {
             let text = format!("the range extends past the end of the source object, which has {size} bytes");
             return Err(Error::new(Code::InvalidRange, text));
         }
+        self.record_copy(from_bucket, &reader.head, (upload_ref.bucket, upload_ref.key));
         let expected = ExpectedBody { size: Some(reader.length()), ..Default::default() };
         let memory = reader.memory_for_put();
         let stored = self.write_part(upload_ref, (created, number), reader, memory, expected).await?;

@@ -7,7 +7,6 @@
 use std::net::{IpAddr, SocketAddr};
 
 use hyper::http::HeaderMap;
-use ipnet::IpNet;
 use serde::Deserialize;
 
 /// The proxies whose word on a client's address counts.
@@ -33,7 +32,7 @@ pub enum ProxyHeader {
 /// The addresses with a common prefix.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub struct Network(IpNet);
+pub struct Network(proto::network::Network);
 
 impl Proxies {
     /// The first address on the way back from `peer` that is not a trusted proxy. If a proxy names no address, it counts as the
@@ -46,7 +45,7 @@ impl Proxies {
         let mut entries =
             headers.get_all(name).iter().rev().flat_map(|line| split_back(line.as_bytes(), b','));
         let mut client = peer.to_canonical();
-        while self.networks.iter().any(|network| network.0.contains(&client))
+        while self.networks.iter().any(|network| network.0.contains(client))
             && let Some(earlier) = entries.next().and_then(|entry| self.address(entry))
         {
             client = earlier.to_canonical();
@@ -87,19 +86,9 @@ impl TryFrom<String> for Network {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is not an IP address, or a network such as 192.0.2.0/28");
-        let (first, prefix) =
-            text.split_once('/').map_or((&*text, None), |(first, rest)| (first, Some(rest)));
-        let first = first.parse::<IpAddr>().map_err(|_| wrong())?.to_canonical();
-        let prefix = prefix.map_or(Ok(IpNet::from(first).prefix_len()), str::parse).map_err(|_| wrong())?;
-        let network = IpNet::new(first, prefix).map_err(|_| wrong())?;
-        if prefix == 0 {
+        let network: proto::network::Network = text.parse().map_err(|error| format!("{error}"))?;
+        if network.is_everything() {
             return Err(format!("{text:?} would let every client choose its address: list only the proxies"));
-        }
-        if network.network() != first {
-            return Err(format!(
-                "{text:?} is ambiguous: write {first} alone, or the first address of the network"
-            ));
         }
         Ok(Self(network))
     }

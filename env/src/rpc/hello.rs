@@ -8,6 +8,7 @@ use proto::{ClusterId, ErrorCode, Failure, InvalidInput, Level, Role, wire};
 
 use super::{Requests, Tally, Trust};
 use crate::fair::LoadMeter;
+use crate::traffic::TrafficMeter;
 
 /// The facts about this process that each greeting contains, and its knowledge of peers. All clones refer to the same process.
 #[derive(Clone, Debug)]
@@ -21,6 +22,7 @@ pub struct Local {
     tally: Arc<Tally>,
     requests: Arc<Requests>,
     load: Arc<LoadMeter>,
+    traffic: Arc<TrafficMeter>,
 }
 
 /// The software of a peer, as its greeting says.
@@ -54,6 +56,7 @@ impl Local {
             tally: Arc::default(),
             requests: Arc::default(),
             load: Arc::default(),
+            traffic: Arc::default(),
         }
     }
 
@@ -75,6 +78,11 @@ impl Local {
     /// The load of each tenant that this process has not reported yet.
     pub fn load(&self) -> &LoadMeter {
         &self.load
+    }
+
+    /// The traffic of each access key and certificate that the cluster has not counted yet.
+    pub fn traffic(&self) -> &Arc<TrafficMeter> {
+        &self.traffic
     }
 
     /// Records the cluster of this process. Only the first call sets it.

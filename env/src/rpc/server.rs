@@ -186,7 +186,9 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
     async fn requests(self: &Arc<Self>, greeted: Greeted) {
         // `_connected` is dropped with this future. Each request waits for that.
         let (_connected, gone) = watch::channel(());
-        let mut origin = Origin { connection: self.number, stream: 0 };
+        let address = self.connection.peer_address().parse::<std::net::SocketAddr>().ok();
+        let address = address.map(|address| address.ip().to_canonical());
+        let mut origin = Origin { connection: self.number, stream: 0, address };
         while let Ok((send, recv)) = self.connection.accept().await {
             origin.stream += 1;
             if !self.was_revoked && self.local.trust().refuses(&self.connection) {

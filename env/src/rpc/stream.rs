@@ -102,6 +102,8 @@ pub struct Origin {
     pub connection: u64,
     /// The number of the stream within its connection. A peer sends the bytes of earlier streams first.
     pub stream: u64,
+    /// The peer's IP address, if the network has such addresses.
+    pub address: Option<std::net::IpAddr>,
 }
 
 /// The raw bytes after a header. Dropping the payload tells the peer to stop sending.

@@ -24,7 +24,7 @@ impl CurrentSealingKey {
         self.0.is_legacy
     }
 
-    /// Puts the sealed secret into an access key. A later change of its id, tenant, grants or expiry needs a new seal.
+    /// Puts the sealed secret into an access key. A later change of its id, tenant, grants, networks or expiry needs a new seal.
     pub fn seal_secret(&self, rng: &impl Rng, key: AccessKey, secret: &str) -> AccessKey {
         let sealed_secret = if self.is_legacy() {
             self.0.secret.seal_legacy(rng, key.id.as_bytes(), secret.as_bytes())
@@ -80,7 +80,16 @@ pub(crate) fn with_secret_context<T>(key: &AccessKey, work: impl FnOnce(&[&[u8]]
     let encode = |grant: &Grant| grant.rights.iter().flat_map(|right| right.to_be_bytes()).collect();
     let (rights, expiry): (Vec<Vec<u8>>, _) =
         (key.grants.iter().map(encode).collect(), key.expires_ms.to_be_bytes());
-    let mut context: Vec<&[u8]> = vec![b"access key", key.id.as_bytes(), key.tenant.as_bytes(), &expiry];
+    // A bound key has a purpose of its own. So it opens neither without its networks, nor with networks that pose as a grant.
+    let network_count = (key.networks.len() as u64).to_be_bytes();
+    let mut context: Vec<&[u8]> = Vec::new();
+    if key.networks.is_empty() {
+        context.push(b"access key");
+    } else {
+        context.extend([&b"bound access key"[..], &network_count]);
+        context.extend(key.networks.iter().map(String::as_bytes));
+    }
+    context.extend([key.id.as_bytes(), key.tenant.as_bytes(), &expiry]);
     // The pattern names each field, so a new field of grants cannot be forgotten here.
     for (Grant { bucket, prefix, rights: _ }, rights) in key.grants.iter().zip(&rights) {
         context.extend([bucket.as_bytes(), prefix, rights]);

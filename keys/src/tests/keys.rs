@@ -28,6 +28,28 @@ fn files_are_parsed() {
     assert_eq!((10..40).filter(|byte| ring.add(&Constant(*byte)).is_ok()).count(), 15);
 }
 
+/// A lying server can neither remove the networks of a key, nor widen them.
+#[test]
+fn secrets_authenticate_networks() {
+    let ring = ring();
+    let networks = vec!["192.0.2.0/28".to_owned(), "2001:db8::/48".to_owned()];
+    let bound = AccessKey { networks, ..access_key(&ring) };
+    assert!(ring.open_secret(&bound).is_err());
+    let bound = ring.choose(Some(0)).unwrap().seal_secret(&Constant(3), bound, "secret");
+    assert_eq!(ring.open_secret(&bound).unwrap(), "secret");
+    let changes: [fn(&mut Vec<String>); 4] = [
+        |networks| networks.clear(),
+        |networks| networks.truncate(1),
+        |networks| networks.push("0.0.0.0/0".into()),
+        |networks| networks[0] = "192.0.2.0/24".into(),
+    ];
+    for change in changes {
+        let mut changed = bound.clone();
+        change(&mut changed.networks);
+        assert!(ring.open_secret(&changed).is_err(), "{changed:?}");
+    }
+}
+
 /// A secret opens only with the id, the tenant, the grants and the expiry that it was sealed with.
 #[test]
 fn secrets_authenticate_owner_and_rights() {

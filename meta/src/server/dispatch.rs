@@ -44,6 +44,11 @@ impl<E: DaemonEnv> ServerState<E> {
                 self.command(call, sender).await
             }
             Call::NoteVault(note) => self.note_vault(note, sender).await,
+            Call::NoteTraffic(note) => self.note_traffic(note, sender).await,
+            Call::NoteKeyUse(ref note) => {
+                self.note_uncounted(note, &peer_software);
+                self.command(call, sender).await
+            }
             proto::any_command!() => self.command(call, sender).await,
 
             Call::OpenPut(open) => self.open_put(&open).await.map(Reply::OpenPut),
@@ -122,6 +127,10 @@ impl<E: DaemonEnv> ServerState<E> {
                 .await
                 .map(Reply::FindDeleted),
             Call::ListHistory(list) => self.list_history(&list).await.map(Reply::ListHistory),
+            Call::GetTraffic(get) => self
+                .scan(|state, kv| tenants::traffic::get(state, kv, &get, self.raft.wall()))
+                .await
+                .map(Reply::GetTraffic),
             Call::PlanPurge(plan) => {
                 self.search(|state, kv| purge::plan_purge(state, kv, &plan)).await.map(Reply::PlanPurge)
             }

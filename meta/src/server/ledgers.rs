@@ -55,7 +55,9 @@ impl<E: DaemonEnv> ServerState<E> {
         all.retain_mut(|status| {
             self.add_room(status);
             status.is_half_used()
-                || status.ledger.iter().any(|ledger| ledger.frozen.is_some() || ledger.alarm.is_some())
+                || status.ledger.iter().any(|ledger| {
+                    ledger.frozen.is_some() || ledger.alarm.is_some() || !ledger.thefts.is_empty()
+                })
         });
         all
     }

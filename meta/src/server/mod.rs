@@ -39,6 +39,7 @@ mod space;
 mod status;
 mod tasks;
 mod tenants;
+mod traffic;
 mod upgrade;
 
 use std::io;
@@ -168,6 +169,7 @@ impl<E: DaemonEnv> Server<E> {
             env.spawn().spawn("meta-compact", space::compact(service.clone())),
             env.spawn().spawn("meta-audit", access::report_calls(service.clone())),
             env.spawn().spawn("meta-load", fairness::report_load(service.clone())),
+            env.spawn().spawn("meta-traffic", traffic::report(service.clone())),
             env.spawn().spawn("meta-silent", silent_puts::run(service.clone())),
             env.spawn().spawn("meta-moved", moved::follow_members(service.clone())),
         ];

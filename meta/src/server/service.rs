@@ -155,8 +155,10 @@ impl<E: DaemonEnv> Service<E> {
         {
             leader_state.gateways.insert(sender.identity.clone(), shared.env.clock().now());
         }
+        let counted = super::traffic::Counted::of(&incoming.call, &sender, incoming.payload.origin().address);
         if shared.reads_as_follower(&incoming.call) {
             let (result, cluster_time_ms) = shared.read_as_follower(&incoming.call, &sender).await?;
+            shared.count_traffic(counted, &result);
             return Ok(shared.complete(result, &sender, cluster_time_ms));
         }
         let must_be_new = forbid_overwrite(&sender.identity, &mut incoming.call);
@@ -170,6 +172,7 @@ impl<E: DaemonEnv> Service<E> {
             }
             result => result?,
         };
+        shared.count_traffic(counted, &result);
         Ok(shared.complete(result, &sender, shared.cluster_time_ms()))
     }
 }

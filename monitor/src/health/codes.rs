@@ -183,6 +183,12 @@ codes! {
     MASS_DELETION, Tenant, Critical, "0s", "clusterctl tenant freeze {id}",
         "A large part of an organisation’s files was deleted or replaced. This may be an attack.",
         "Une grande partie des fichiers d’une collectivité a été supprimée ou remplacée. Il peut s’agir d’une attaque.";
+    MASS_READ, Tenant, Critical, "0s", "clusterctl tenant incident {id}",
+        "An unusually large part of an organisation’s files was downloaded. This may be a theft.",
+        "Une part inhabituelle des fichiers d’une collectivité a été téléchargée. Il peut s’agir d’un vol.";
+    FOREIGN_ADDRESS, Tenant, Warning, "0s", "clusterctl tenant incident {id}",
+        "An organisation’s access key was tried from a network where it does not belong. It may be stolen.",
+        "Une clé d’accès d’une collectivité a été essayée depuis un réseau non autorisé. Elle a peut-être été volée.";
     TENANT_FROZEN, Tenant, Warning, "0s", "clusterctl health",
         "An organisation is frozen: it can read its files, but cannot change or delete them.",
         "Une collectivité est gelée : elle peut lire ses fichiers, mais ni les modifier ni les supprimer.";

@@ -23,8 +23,10 @@ pub use digest::{Entry, digest, verdict};
 pub use known::not_known;
 pub use notices::notices;
 pub use problems::problems;
-pub use tenants::operator;
-pub(crate) use tenants::{alarms, before, close_command, keys, ledgers, recovery_commands};
+pub(crate) use tenants::{
+    alarms, before, close_command, keys, ledgers, recovery_commands, theft_code, thefts,
+};
+pub use tenants::{operator, theft_text};
 pub use topology::small_disks;
 
 /// A problem, or a notice.

@@ -28,6 +28,7 @@ pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
     let mut list = List(Vec::new());
     redundancy(status, &mut list);
     list.0.extend(super::tenants::mass_deletions(status));
+    list.0.extend(super::tenants::stolen_data(status));
     list.0.extend(super::vault::alarms(status));
     list.0.extend(super::protection::protection(status));
     members(status, &mut list);
@@ -782,6 +783,7 @@ mod tests {
         codes.extend(self::codes(&troubled));
         codes.extend(self::codes(&crate::tests::mislabelled()));
         codes.extend(self::codes(&crate::tests::alarmed_vault()));
+        codes.extend(self::codes(&crate::tests::robbed()));
         let mut undrilled = crate::tests::alarmed_vault();
         undrilled.sites.as_mut().expect("a vault").undrilled_tenants = 1;
         codes.extend(self::codes(&undrilled));

@@ -22,6 +22,16 @@ pub(crate) fn alarms(
     ledgers(status).flat_map(|(ledger, _)| ledger.alarms().iter().map(move |alarm| (ledger, alarm)))
 }
 
+/// The open alarms for thefts: one for each suspect.
+pub(crate) fn thefts(status: &wire::GetStatusReply) -> impl Iterator<Item = (&wire::Ledger, &wire::Theft)> {
+    ledgers(status).flat_map(|(ledger, _)| ledger.thefts.iter().map(move |theft| (ledger, theft)))
+}
+
+/// The health code of such an alarm.
+pub(crate) fn theft_code(theft: &wire::Theft) -> &'static str {
+    if theft.has_reads() { "MASS_READ" } else { "FOREIGN_ADDRESS" }
+}
+
 /// The access keys that are suspended or expire soon.
 pub(crate) fn keys(status: &wire::GetStatusReply) -> impl Iterator<Item = &wire::KeyNotice> {
     status.protection.iter().flat_map(|protection| &protection.keys)
@@ -99,6 +109,53 @@ pub(super) fn mass_deletions(status: &wire::GetStatusReply) -> impl Iterator<Ite
                 alarm.author()
             ),
             next: recovery_line(ledger, alarm),
+        }
+    })
+}
+
+/// The suspect of an alarm, what it has done, and from where. `place` follows the names of the buckets.
+pub fn theft_text(theft: &wire::Theft, place: &str) -> String {
+    let (author, since) = (theft.author(), Timestamp::from_millis(theft.began_ms));
+    let from = if theft.addresses.is_empty() {
+        String::new()
+    } else {
+        format!(", from {}", theft.addresses.join(", "))
+    };
+    let refused = count(theft.refusals, "request");
+    let Some(read) = theft.read else {
+        return format!(
+            "{author}{place} was used outside its networks since {since}{from}, and was refused {refused}"
+        );
+    };
+    let buckets = match &theft.buckets[..] {
+        [] => String::new(),
+        [only] => format!(" in bucket {only}"),
+        all => format!(" in the buckets {}", all.join(", ")),
+    };
+    let mut text = format!("{author} has read {}{buckets}{place} since {since}{from}", size(read.bytes));
+    if theft.refusals > 0 {
+        text += &format!("; it was refused {refused} from outside its networks");
+    }
+    text
+}
+
+pub(super) fn stolen_data(status: &wire::GetStatusReply) -> impl Iterator<Item = Problem> {
+    thefts(status).map(|(ledger, theft)| {
+        let tenant = &ledger.tenant;
+        let steps = [
+            Some(format!("clusterctl tenant incident {tenant}")),
+            theft.actor.as_ref().and_then(wire::Actor::stop_command),
+            theft.list_command(tenant),
+        ];
+        let steps = Vec::from_iter(steps.into_iter().flatten()).join("; ");
+        Problem {
+            code: theft_code(theft),
+            subject: Subject::Tenant(tenant.clone()),
+            text: theft_text(theft, &format!(" of tenant {tenant}")),
+            next: format!(
+                "{steps}; afterwards, or at once after a false alarm: {}",
+                theft.close_command(tenant)
+            ),
         }
     })
 }

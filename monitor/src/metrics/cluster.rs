@@ -6,7 +6,7 @@ use proto::wire;
 
 use super::{Labels, Metrics, label, seconds};
 use crate::energy::Energy;
-use crate::health::{CODES, Subject, alarms, before, notices, problems};
+use crate::health::{CODES, Subject, alarms, before, notices, problems, theft_code, thefts};
 use crate::load::Rates;
 use crate::maintenance;
 use crate::sites::{copies, following, lag_ms, vault_name};
@@ -49,11 +49,20 @@ impl Metrics {
         for (code, subject) in distinct {
             let (id, place) = place_of(status, subject);
             let labels = vec![label("code", code), label("id", &id), label("place", place)];
+            // Each suspect has a series, so a new one fires an alert while that of another is silenced.
+            if ["MASS_READ", "FOREIGN_ADDRESS"].contains(&code) {
+                for (_, theft) in
+                    thefts(status).filter(|(ledger, it)| ledger.tenant == id && theft_code(it) == code)
+                {
+                    let actor = label("actor", theft.author().actor());
+                    placed.push(([labels.clone(), vec![actor]].concat(), 1.0));
+                }
+                continue;
+            }
             if code != "MASS_DELETION" {
                 placed.push((labels, 1.0));
                 continue;
             }
-            // Each suspect has a series, so a new one fires an alert while that of another is silenced.
             for (_, alarm) in alarms(status).filter(|(ledger, _)| ledger.tenant == id) {
                 let mut labels = labels.clone();
                 labels.push(label("actor", alarm.actor.clone().unwrap_or_default()));

@@ -28,7 +28,7 @@ pub const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; frame-a
 /// The codes that mean that some files cannot be read.
 const DAMAGE: &[&str] = &["UNREADABLE", "SET_ASIDE", "CONTRADICTION"];
 /// The codes that may mean an attack.
-const ATTACK: &[&str] = &["MASS_DELETION", "VAULT_MASS_CHANGE", "VAULT_CONFLICT"];
+const ATTACK: &[&str] = &["MASS_DELETION", "MASS_READ", "VAULT_MASS_CHANGE", "VAULT_CONFLICT"];
 
 /// The page of a cluster.
 pub fn render(

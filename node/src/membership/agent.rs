@@ -14,6 +14,7 @@ use std::time::Duration;
 use env::fair::LoadMeter;
 use env::rpc::Tally;
 use env::{Clock, DaemonEnv, Net};
+use futures_util::TryFutureExt;
 use futures_util::future::join4;
 
 use proto::{ClusterId, Detail, DiskId, ErrorCode, Failure, Level, Request, Timestamp, wire};
@@ -58,6 +59,12 @@ pub(crate) async fn report_load<E: DaemonEnv>(node: Arc<Node<E>>) {
         node.env.clock().sleep(LoadMeter::REPORT_EVERY).await;
         node.membership.local.load().report(|report| node.membership.ask(report)).await;
     }
+}
+
+/// Tells the cluster which bytes the services of tenants have read from this node, until dropped.
+pub(crate) async fn report_traffic<E: DaemonEnv>(node: Arc<Node<E>>) {
+    let send = |note| node.membership.ask(note).map_err(|failure| Some(failure.code));
+    match node.membership.local.traffic().report(&node.env, send).await {}
 }
 
 /// Reports calls to the audit log, and follows the voters, so that the node knows them before the first drop.

@@ -234,7 +234,7 @@ mod tests {
 
     /// Takes shards of 1 MiB for a tenant on a connection of its own, until one would wait.
     fn fill(passage: &Passage<Manual>, tag: u64, disk: DiskId, held: &mut Vec<Reserved>) {
-        let origin = Origin { connection: tag, stream: 0 };
+        let origin = Origin { connection: tag, ..Origin::default() };
         while let Some(reserved) = passage.reserve(&tenant(tag), origin, disk, MIB).now_or_never() {
             held.push(reserved.unwrap());
         }
@@ -244,7 +244,7 @@ mod tests {
     fn held_at(pace: Duration) -> usize {
         let (passage, mut held) = (passage(), Vec::new());
         fill(&passage, 1, DISK, &mut held);
-        let origin = Origin { connection: 1, stream: 0 };
+        let origin = Origin { connection: 1, ..Origin::default() };
         for _ in 0..100 {
             // A request that waits keeps the gate from being forgotten.
             let party = tenant(1);

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use codec::digest;
 use env::fair::Party;
 use env::rpc::{Answer, Handler, Incoming, Origin};
+use env::traffic::{Place, Source};
 use env::{Clock, DaemonEnv, Disks, Elapsed, Net, Priority};
 use proto::calls::Service;
 use proto::grant::Scope;
@@ -16,8 +17,8 @@ use proto::limits::{
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{
-    Confinement, DiskId, Epoch, ErrorCode, Failure, GroupId, Identity, InvalidInput, Role, ShardName,
-    Statement, TenantTag, Timestamp, wire,
+    Confinement, DiskId, Epoch, ErrorCode, Failure, GroupId, Identity, InvalidInput, ObjectHint, Role,
+    Serial, ShardName, Statement, TenantTag, Timestamp, wire,
 };
 
 use super::orphans;
@@ -33,6 +34,19 @@ use store::{Code, Durable, HEADER_BYTES, NewShard, ShardRead, ShardStat};
 
 /// Time for the bytes of a shard to arrive.
 const PAYLOAD_WITHIN: Duration = Duration::from_mins(1);
+
+/// The sender of a read.
+struct Reader<'a> {
+    peer: &'a Identity,
+    serial: &'a Serial,
+    origin: Origin,
+}
+
+impl<'a> Reader<'a> {
+    fn of<E: DaemonEnv>(incoming: &'a Incoming<E>) -> Self {
+        Self { peer: &incoming.peer, serial: &incoming.peer_serial, origin: incoming.payload.origin() }
+    }
+}
 
 /// Answers the calls of the shard service. Clones are the same service.
 pub(crate) struct ShardService<E: DaemonEnv>(Arc<Node<E>>);
@@ -60,7 +74,7 @@ impl<E: DaemonEnv> Handler<E> for ShardService<E> {
             Call::WriteShard(call) if call.is_offer => Box::pin(self.take_offer(call, incoming)).await,
             Call::WriteShard(call) => self.write(call, incoming, None).await,
             Call::ReadShard(call) if call.following > 0 => self.read_run(call, &incoming.peer).await,
-            Call::ReadShard(call) => self.read(call, &incoming.peer, None, incoming.payload.origin()).await,
+            Call::ReadShard(call) => self.read(call, Reader::of(&incoming), None).await,
             Call::ListShards(call) => self.list(call, &incoming.peer).await,
             Call::ListOrphans(call) => {
                 let page = orphans::list(&self.0, &self.store(DiskId(call.disk))?, call).await?;
@@ -85,9 +99,7 @@ impl<E: DaemonEnv> Handler<E> for ShardService<E> {
         let confinement = Some(&confinement);
         match std::mem::replace(&mut incoming.call, Call::NodeInfo(wire::NodeInfo {})) {
             Call::WriteShard(call) => self.write(call, incoming, confinement).await,
-            Call::ReadShard(call) => {
-                self.read(call, &incoming.peer, confinement, incoming.payload.origin()).await
-            }
+            Call::ReadShard(call) => self.read(call, Reader::of(&incoming), confinement).await,
             _ => {
                 Err(Failure::new(ErrorCode::Forbidden, "a limited certificate only reads and writes shards"))
             }
@@ -298,9 +310,8 @@ impl<E: DaemonEnv> ShardService<E> {
     async fn read(
         &self,
         call: wire::ReadShard,
-        peer: &Identity,
+        Reader { peer, serial, origin }: Reader<'_>,
         confinement: Option<&Confinement>,
-        origin: Origin,
     ) -> Result<Answer, Failure> {
         let name = shard_name(call.shard.clone())?;
         self.check_grant(peer, confinement, &call.grant, Scope::Read(name.extent))?;
@@ -341,6 +352,17 @@ impl<E: DaemonEnv> ShardService<E> {
             let hint = hint_for(peer, read.hint);
             let reply = wire::ReadShardReply { shard_bytes, digest, hint, ..Default::default() };
             return Ok(Answer::new(Reply::ReadShard(reply)));
+        }
+        // Gateways count the reads of their clients themselves.
+        if let Some(source) = Source::of_certificate(peer, serial) {
+            let hint = ObjectHint::decode(proto::hint::without_digests(&read.hint));
+            let bucket = hint.map(|hint| hint.bucket.to_string()).unwrap_or_default();
+            let traffic = wire::Traffic { read_bytes: read.bytes.len() as u64, ..Default::default() };
+            self.0.membership.local.traffic().add(
+                &source,
+                &Place { bucket, address: origin.address },
+                traffic,
+            );
         }
         let (reply, bytes) = describe(read, peer);
         Ok(Answer { payload: vec![bytes], ..Answer::new(Reply::ReadShard(reply)) })

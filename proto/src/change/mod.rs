@@ -94,11 +94,23 @@ impl AccessKey {
     /// Removes the fields that are no part of a new key. Servers of level 2 do not know them.
     #[must_use]
     pub fn into_new(self) -> Self {
-        Self { rate_limit: None, limit: None, losses: Vec::new(), suspended_ms: 0, last_use: None, ..self }
+        Self {
+            rate_limit: None,
+            limit: None,
+            losses: Vec::new(),
+            suspended_ms: 0,
+            last_use: None,
+            read_bytes_max: 0,
+            reads: Vec::new(),
+            ..self
+        }
     }
 
-    /// The level that knows all rights of the key.
+    /// The level that knows all rights of the key, and its networks.
     pub fn level_of_rights(&self) -> crate::Level {
+        if !self.networks.is_empty() {
+            return crate::Level::TRAFFIC;
+        }
         let mut rights = self.grants.iter().flat_map(crate::wire::Grant::rights);
         let is_newer = rights.any(|right| right == crate::wire::Right::DeleteVersions);
         if is_newer { crate::Level::SELF_SERVICE } else { crate::Level::S3 }
@@ -126,6 +138,9 @@ impl fmt::Display for AccessKey {
             losses: _,
             suspended_ms: _,
             last_use: _,
+            networks,
+            read_bytes_max: _,
+            reads: _,
         } = self;
         write!(f, "access key {} ({}) of tenant {}", quoted(id), quoted(description), quoted(tenant))?;
         if *expires_ms != 0 {
@@ -139,6 +154,9 @@ impl fmt::Display for AccessKey {
             let bucket =
                 if grant.bucket.is_empty() { "all buckets".to_owned() } else { quoted(&grant.bucket) };
             write!(f, " in {bucket} under {}", quoted(&grant.prefix))?;
+        }
+        if !networks.is_empty() {
+            write!(f, "; only from {}", quoted(networks.join(", ")))?;
         }
         Ok(())
     }

@@ -220,17 +220,22 @@ commands! {
         SetLossRules(set) {
             call: "set-loss-rules" -> SetLossRulesReply, nobody, [Operator],
             handler: GuardLayer::set_loss_rules -> Done, id: Some(&set.command_id),
-            level: if set.clears.is_empty() { Level::RECOVERY } else { Level::AUTHORS },
+            level: if set.clears.is_empty() && set.clears_thefts.is_empty() { Level::RECOVERY } else { Level::AUTHORS },
             audit: Some(record("set-loss-rules", loss_rules(set))), approval: Approval::None,
         }
         SetAccessKey(set) {
             call: "set-access-key" -> SetAccessKeyReply, nobody, [Operator],
-            handler: GuardLayer::set_access_key -> Done, id: Some(&set.command_id), level: Level::RECOVERY,
+            handler: GuardLayer::set_access_key -> Done, id: Some(&set.command_id),
+            level: if set.read_bytes_max.is_some() { Level::TRAFFIC } else { Level::RECOVERY },
             audit: Some(record("set-access-key", key_change(set))), approval: Approval::None,
         }
         NoteKeyUse(_) {
             call: "note-key-use" -> NoteKeyUseReply, nobody, [Gateway],
             handler: TenantLayer::record_key_uses -> Done, id: None, level: Level::RECOVERY, audit: None, approval: Approval::None,
+        }
+        NoteTraffic(_) {
+            call: "note-traffic" -> NoteTrafficReply, nobody, [Gateway, Node, Meta],
+            handler: GuardLayer::record_traffic -> NoteTraffic, id: None, level: Level::TRAFFIC, audit: None, approval: Approval::None,
         }
         BeginRestore(begin) {
             call: "begin-restore" -> BeginRestoreReply, nobody, [Operator],

@@ -184,10 +184,19 @@ pub(super) fn loss_rules(set: &wire::SetLossRules) -> String {
         ),
         named("alarm", set.closes_alarm.then_some("closed")),
         set.clears.iter().map(|actor| format!(", alarm of {} closed", quoted(actor.to_string()))).collect(),
+        set.clears_thefts
+            .iter()
+            .map(|actor| format!(", alarm for the reads of {} closed", quoted(actor.to_string())))
+            .collect(),
     ]
     .concat()
 }
 
 pub(super) fn key_change(set: &wire::SetAccessKey) -> String {
-    quoted(&set.id) + &named("limit", set.limit) + &named("suspended", set.is_suspended)
+    let reads =
+        set.read_bytes_max.map(|max| if max == 0 { "none".to_owned() } else { format!("{max} bytes") });
+    quoted(&set.id)
+        + &named("limit", set.limit)
+        + &named("limit on reads", reads)
+        + &named("suspended", set.is_suspended)
 }

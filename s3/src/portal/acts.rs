@@ -25,11 +25,18 @@ impl<E: Env> Portal<E> {
         act: &mut PortalAct,
     ) -> Result<Option<Answer>> {
         let rng = self.gateway.env().rng();
-        let (description, grants, days) = match call {
-            Call::CreateKey(create) => (create.description.clone(), grants(create)?, create.days),
-            Call::ReplaceKey(replace) => {
-                let old = self.verified_key(tenant, &replace.id).await?;
-                (old.description, old.grants, replace.days)
+        let (AccessKey { description, grants, networks, .. }, days) = match call {
+            Call::CreateKey(create) => {
+                let description = create.description.clone();
+                (AccessKey { description, grants: grants(create)?, ..Default::default() }, create.days)
+            }
+            Call::ReplaceKey(replace) => (self.verified_key(tenant, &replace.id).await?, replace.days),
+            Call::BindKey(bind) => {
+                let networks = access_keys::networks(&bind.networks)?;
+                if networks.is_empty() {
+                    return Err(PortalProblem::Invalid.because("name at least one network"));
+                }
+                (AccessKey { networks, ..self.verified_key(tenant, &bind.id).await? }, bind.days)
             }
             Call::Invite(invite) => {
                 check_person(&invite.name, invite.role())?;
@@ -60,6 +67,7 @@ impl<E: Env> Portal<E> {
             tenant: tenant.to_string(),
             description,
             grants,
+            networks,
             created_ms,
             expires_ms,
             ..Default::default()

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use proto::wire::{KeyNotice, LedgerStatus, MassDeletion, PortalProblem};
 
-use super::{Page, authors, keys, overview};
+use super::{Page, authors, keys, overview, traffic};
 use crate::failure::{Failure, explain};
 use crate::language::{DAY_MS, tr};
 use crate::view::elements::{Tone, name, notice};
@@ -41,12 +41,13 @@ pub(super) async fn all(page: &Page<'_>) -> Result<Markup, Failure> {
     let l = page.language;
     let keys = key_notices(page).await?;
     let keys = keys.iter().map(|key| ending_key(page, key));
-    let alarms: Vec<_> = [mass_deletion(page), refused_writes(page), full_quota(page), late_vault(page)]
-        .into_iter()
-        .flatten()
-        .chain(page.overview.full_buckets.iter().map(|bucket| full_bucket(page, bucket)))
-        .chain(keys)
-        .collect();
+    let alarms: Vec<_> =
+        [mass_deletion(page), traffic::alarm(page), refused_writes(page), full_quota(page), late_vault(page)]
+            .into_iter()
+            .flatten()
+            .chain(page.overview.full_buckets.iter().map(|bucket| full_bucket(page, bucket)))
+            .chain(keys)
+            .collect();
     Ok(html! {
         @if alarms.is_empty() && !page.is_frozen() {
             (notice(Tone::Good, l.pick("No alarm", "Aucune alerte"), l.pick(

@@ -131,6 +131,10 @@ fn act(l: Language, act: &str) -> &str {
         "delete-bucket" => l.pick("Deletion of a bucket", "Suppression d’un compartiment"),
         "create-key" | "add-access-key" => l.pick("Creation of a key", "Création d’une clé"),
         "replace-key" => l.pick("Replacement of a key", "Remplacement d’une clé"),
+        "bind-key" => l.pick(
+            "Replacement of a key by a bound one",
+            "Remplacement d’une clé par une clé limitée à des réseaux",
+        ),
         "set-access-key" => l.pick("Change of a key", "Modification d’une clé"),
         "remove-key" | "delete-access-key" => l.pick("Removal of a key", "Suppression d’une clé"),
         "set-tenant" => l.pick("Change of the quota or settings", "Modification du quota ou des réglages"),

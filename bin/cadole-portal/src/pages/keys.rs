@@ -44,6 +44,9 @@ pub(super) async fn list(page: &Page<'_>) -> Outcome {
             (table(l.pick("Access keys", "Clés d’accès"), columns, keys.iter().map(|key| row(page, key, &origins))))
             p { (last_use_note(l)) }
         }
+        @if page.has_authors() {
+            p { a href=(page.url("keys/traffic")) { (l.pick("See the traffic of each key", "Voir le trafic de chaque clé")) } }
+        }
     }))
 }
 
@@ -176,7 +179,9 @@ pub(super) fn removal_advice(l: Language) -> &'static str {
 
 /// Whether the alarm names this key.
 pub(super) fn is_suspect(page: &Page<'_>, key: &AccessKey) -> bool {
-    page.ledger.alarms().iter().flat_map(|alarm| &alarm.actor).any(|actor| actor.access_key == key.id)
+    let of_losses = page.ledger.alarms().iter().flat_map(|alarm| &alarm.actor);
+    let of_reads = page.ledger.thefts.iter().flat_map(|theft| &theft.actor);
+    of_losses.chain(of_reads).any(|actor| actor.access_key == key.id)
 }
 
 /// Whether the key was made to fetch files for one day. Its end stops no backup, so it needs no warning.
@@ -195,7 +200,7 @@ pub(super) async fn read(page: &Page<'_>) -> Result<PortalKeys, Failure> {
 }
 
 /// Describes the key that an administrator has chosen, as a part of a form.
-async fn chosen(page: &Page<'_>) -> Result<Markup, Failure> {
+pub(super) async fn chosen(page: &Page<'_>) -> Result<Markup, Failure> {
     page.require_administrator()?;
     let l = page.language;
     let key = read(page)
@@ -210,7 +215,7 @@ async fn chosen(page: &Page<'_>) -> Result<Markup, Failure> {
 }
 
 /// The portal stores no secret, so this is the answer to the form itself.
-fn show_secret(page: &Page<'_>, answer: Answer, advice: &Markup) -> Outcome {
+pub(super) fn show_secret(page: &Page<'_>, answer: Answer, advice: &Markup) -> Outcome {
     let Answer::NewKey(new) = answer else { return Err(unexpected()) };
     let (l, key, endpoint) =
         (page.language, new.key.ok_or_else(unexpected)?, &page.visit.portal.config.s3_url);
@@ -232,7 +237,7 @@ fn show_secret(page: &Page<'_>, answer: Answer, advice: &Markup) -> Outcome {
     Ok(page.respond(l.pick("Your new access key", "Votre nouvelle clé d’accès"), &content))
 }
 
-fn replacement_advice(l: Language) -> Markup {
+pub(super) fn replacement_advice(l: Language) -> Markup {
     html! { p { (l.pick(
         "The old key works until it ends. Enter the new key in your program, check that it works, and then remove the old one.",
         "L’ancienne clé fonctionne jusqu’à son expiration. Saisissez la nouvelle dans votre logiciel, vérifiez qu’elle fonctionne, puis supprimez l’ancienne.",
@@ -259,7 +264,7 @@ async fn bucket_field(page: &Page<'_>) -> Result<Markup, Failure> {
     Ok(field.select_explicitly(prompt, &names, buckets::one_or_all(l, "")))
 }
 
-fn days_field(page: &Page<'_>) -> Markup {
+pub(super) fn days_field(page: &Page<'_>) -> Markup {
     let l = page.language;
     let hint = l.pick(
         "For example 90 days or 6 months; at most 1 year. The overview warns you 30 days before the end.",
@@ -270,7 +275,7 @@ fn days_field(page: &Page<'_>) -> Markup {
         .input("text", l.pick("1 year", "1 an"))
 }
 
-fn days(page: &Page<'_>) -> Result<u32, Failure> {
+pub(super) fn days(page: &Page<'_>) -> Result<u32, Failure> {
     let days = typed::days(page.entry("days")).filter(|days| (1..=DAYS_MAX).contains(days));
     days.ok_or_else(|| {
         page.mistake(
@@ -304,6 +309,9 @@ fn row(page: &Page<'_>, key: &AccessKey, origins: &[PortalKeyOrigin]) -> [Markup
         @if page.administers() {
             @if !page.is_frozen() && key.suspended_ms == 0 && !bypasses {
                 (action(&page.url_with("keys/replace", "id", &key.id), l.pick("Replace", "Remplacer"), label))
+                @if page.has_authors() {
+                    (action(&page.url_with("keys/bind", "id", &key.id), l.pick("Bind to networks", "Limiter à des réseaux"), label))
+                }
             }
             (action(&page.url_with("keys/remove", "id", &key.id), l.pick("Remove", "Supprimer"), label))
             @if page.has_authors() {
@@ -346,6 +354,7 @@ fn rights(l: Language, key: &AccessKey) -> Markup {
             @if !grant.prefix.is_empty() { "/" (name(&String::from_utf8_lossy(&grant.prefix))) }
             small { (grant.rights().map(|right| word(right, !grant.prefix.is_empty())).collect::<Vec<_>>().join(", ")) }
         }
+        @if !key.networks.is_empty() { small { (l.pick("only from ", "seulement depuis ")) (name(&key.networks.join(", "))) } }
     }
 }
 

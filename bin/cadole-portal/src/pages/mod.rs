@@ -4,6 +4,7 @@
 
 mod alarms;
 mod authors;
+mod binding;
 mod bucket_settings;
 mod buckets;
 mod changes;
@@ -27,6 +28,7 @@ mod restore;
 mod routine;
 mod settings;
 mod synchronising;
+mod traffic;
 mod undo;
 mod versions;
 
@@ -78,6 +80,8 @@ async fn show(page: &Page<'_>, path: &str) -> Outcome {
         "keys" => keys::list(page).await,
         "keys/new" => keys::creation_form(page).await,
         "keys/replace" => keys::replacement_form(page).await,
+        "keys/bind" => binding::form(page).await,
+        "keys/traffic" => traffic::show(page).await,
         "keys/remove" => keys::removal_form(page).await,
         "people" => people::list(page).await,
         "people/invite" => people::invitation_form(page),
@@ -108,6 +112,7 @@ async fn submit(page: &Page<'_>, path: &str) -> Outcome {
         "buckets/versioning" => buckets::enable_versioning(page).await,
         "keys/new" => keys::create(page).await,
         "keys/replace" => keys::replace(page).await,
+        "keys/bind" => binding::bind(page).await,
         "keys/remove" => keys::remove(page).await,
         "people/invite" => people::invite(page).await,
         "people/remove" => people::remove(page).await,

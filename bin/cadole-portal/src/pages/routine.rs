@@ -59,12 +59,24 @@ pub(super) fn fields(page: &Page<'_>, bucket: &Bucket) -> Markup {
         "percent",
         l.pick("Share that is lost in 24 hours, in percent", "Part perdue en 24 heures, en pourcentage"),
     );
+    let checked = page.field(
+        "checked",
+        l.pick(
+            "The program reads the whole bucket to check it",
+            "Le logiciel relit tout le compartiment pour le vérifier",
+        ),
+    );
+    let checked_hint = l.pick(
+        "Such reads raise no alarm, unless they come from a new address.",
+        "Ces lectures ne déclenchent pas d’alerte, sauf si elles viennent d’une nouvelle adresse.",
+    );
     let grace = l.duration(page.overview.grace_ms);
     html! {
         p { (describe(l, bucket.routine)) " " (chapter_link(page.visit, guide::BACKUP)) }
         (age.optional().hint(age_hint).input("text", &days))
         (page.field("alarm", l.pick("Other losses raise the alarm", "Les autres pertes déclenchent l’alerte")).choices_with(present, &alarms))
         div.for-own-alarm { (share.optional().input("text", &percent)) }
+        (checked.hint(checked_hint).checkbox(routine.is_checked))
         p { (tr!(l,
             "An intruder, too, raises no alarm if he deletes only files of that age, or stays below the threshold. Those files then stay restorable for {grace}.",
             "Un intrus non plus ne déclenche pas d’alerte s’il ne supprime que des fichiers de cet âge, ou s’il reste sous le seuil. Ces fichiers restent alors restaurables pendant {grace}.",
@@ -75,7 +87,11 @@ pub(super) fn fields(page: &Page<'_>, bucket: &Bucket) -> Markup {
 pub(super) async fn set(page: &Page<'_>) -> Outcome {
     let name = page.entry("name");
     let pruned_after_ms = u64::from(page.days("pruned")?.unwrap_or(0)) * DAY_MS;
-    let routine = Some(Routine { pruned_after_ms, alarm_percent: alarm_percent(page)? });
+    let routine = Some(Routine {
+        pruned_after_ms,
+        alarm_percent: alarm_percent(page)?,
+        is_checked: page.entry("checked") == "yes",
+    });
     page.change(Call::SetRoutine(PortalSetRoutine { bucket: name.to_owned(), routine })).await?;
     let url = page.url_with("buckets/settings", "name", name);
     Ok(page.done_at(&url, "The setting is saved.", "Le réglage est enregistré."))
@@ -83,7 +99,7 @@ pub(super) async fn set(page: &Page<'_>) -> Outcome {
 
 /// A routine in words.
 pub(super) fn describe(l: Language, routine: Option<Routine>) -> String {
-    let Routine { pruned_after_ms, alarm_percent } = routine.unwrap_or_default();
+    let Routine { pruned_after_ms, alarm_percent, is_checked } = routine.unwrap_or_default();
     let mut parts = Vec::new();
     if pruned_after_ms != 0 {
         let age = l.duration(pruned_after_ms);
@@ -97,6 +113,9 @@ pub(super) fn describe(l: Language, routine: Option<Routine>) -> String {
         None => {}
         Some(0) => parts.push(l.pick("no alarm", "aucune alerte").to_owned()),
         Some(percent) => parts.push(tr!(l, "alarm at {percent}%", "alerte à {percent} %")),
+    }
+    if is_checked {
+        parts.push(l.pick("read in full for checks", "relu en entier pour vérification").to_owned());
     }
     let parts = if parts.is_empty() { l.pick("none", "aucune").to_owned() } else { parts.join(", ") };
     tr!(l, "Declared routine: {parts}.", "Habitudes déclarées : {parts}.")

@@ -1,9 +1,10 @@
-//! The charts of a tenant's usage and of its losses.
+//! The charts of a tenant's usage, of its losses and of its traffic.
 
 use jiff::ZonedDateTime;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
-use proto::wire::{PortalTrail, PortalUsageDay};
+use proto::traffic::AUTHOR_DAYS;
+use proto::wire::{PortalTrail, PortalUsageDay, TrafficPeriod};
 
 use crate::language::{DAY_MS, Language, tr, zoned};
 
@@ -66,6 +67,34 @@ pub(crate) fn losses(l: Language, trail: &PortalTrail, ends: [String; 2], summar
         p.legend {
             span.(class) { (l.pick("Deleted or replaced files", "Fichiers supprimés ou remplacés")) }
             span.usual { (l.pick("Usual level for a whole day: ", "Niveau habituel pour une journée entière : ")) (l.number(trail.usual_per_day)) }
+        }
+    }
+}
+
+/// Two bars for each of the last 35 days: the bytes that were read, and those that were written.
+pub(crate) fn traffic(l: Language, days: &[TrafficPeriod], today: u64, summary: &str) -> Markup {
+    let start = today.saturating_sub(AUTHOR_DAYS - 1);
+    let shown = days.iter().filter(|day| (start..=today).contains(&day.number));
+    let shown = Vec::from_iter(shown.map(|day| (day.number - start, day.traffic.unwrap_or_default())));
+    let top =
+        round_up(shown.iter().map(|(_, it)| it.read_bytes.max(it.written_bytes)).max().unwrap_or_default());
+    html! {
+        div.chart.low role="img" aria-label=(summary) {
+            div.sizes { span { (l.bytes(top)) } span { (l.bytes(top / 2)) } span { "0" } }
+            svg viewBox={ "0 0 " (AUTHOR_DAYS * 10) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
+                @for y in [0, HEIGHT / 2, HEIGHT] { line x1="0" x2="100%" y1=(y) y2=(y) {} }
+                @for (column, traffic) in shown {
+                    @for (class, offset, bytes) in [("current", 1, traffic.read_bytes), ("older", 5, traffic.written_bytes)] {
+                        @let height = bytes.div_ceil(top / HEIGHT).min(HEIGHT);
+                        rect.(class) x=(column * 10 + offset) y=(HEIGHT - height) width="4" height=(height) {}
+                    }
+                }
+            }
+            div.dates { span { (l.date(&midnight(start))) } span { (l.date(&midnight(today))) } }
+        }
+        p.legend {
+            span.current { (l.pick("Downloaded", "Téléchargé")) }
+            span.older { (l.pick("Uploaded", "Envoyé")) }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! CSV files for spreadsheets.
 
-use proto::text::printable;
+use proto::text::spreadsheet_cell;
 
 use crate::language::Language;
 
@@ -23,11 +23,7 @@ impl Cell<'_> {
         match self {
             Self::Date(date) => date.to_string(),
             Self::Number(number) => number.map(|number| number.to_string()).unwrap_or_default(),
-            Self::Text(text) => {
-                // Without the apostrophe, a spreadsheet would run `=1+1`, and turn `007` into a number.
-                let guard = if text.starts_with(|first: char| !first.is_alphabetic()) { "'" } else { "" };
-                format!("\"{guard}{}\"", printable(text).replace('"', "\"\""))
-            }
+            Self::Text(text) => spreadsheet_cell(text),
         }
     }
 }

@@ -210,9 +210,7 @@ impl Service {
         let route = Route::of(&head)?;
         note_route(record, route, &head);
         let Verified { caller, body, trailers } = self.verifier.verify(&mut head, route, body).await?;
-        if let Some(caller) = &caller {
-            self.note_caller(caller, record);
-        }
+        let caller = caller.map(|caller| self.accept(caller, record)).transpose()?;
         // The query may have added headers.
         note_route(record, route, &head);
         route.check_headers(&head)?;
@@ -262,8 +260,7 @@ impl Service {
         if let Some(page) = page {
             page.key = form.access_key().map(ToOwned::to_owned);
         }
-        let caller = form.verify(&self.gateway, &self.verifier).await?;
-        self.note_caller(&caller, record);
+        let caller = self.accept(form.verify(&self.gateway, &self.verifier).await?, record)?;
         let (bucket, location) = (head.bucket.clone(), form.location(&head, self.is_https));
         let body = form.to_put(&self.gateway, &mut head, file)?;
         let call =
@@ -272,10 +269,10 @@ impl Service {
         Ok(form.finish_response(&bucket, location, response)?)
     }
 
-    /// Notes a verified signature, for the log and as the last use of its access key.
-    fn note_caller(&self, caller: &Caller, record: &Record) {
-        record.note_caller(caller);
-        self.gateway.note_key_use(caller, record.client());
+    /// Notes a verified signature for the log, and checks the client's address against the networks of its access key.
+    fn accept(&self, caller: Caller, record: &Record) -> Result<Caller, Error> {
+        record.note_caller(&caller);
+        self.gateway.accept(caller, record.client())
     }
 
     async fn admit(

@@ -19,6 +19,9 @@ pub(crate) struct Arguments {
     /// Raise the alarm when other losses reach this share of the bucket in 24 hours, or off. Default: the tenant's threshold.
     #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
     alarm_percent: Option<u32>,
+    /// Its program reads the whole bucket to check it. Up to 250 % in 24 hours then raise no alarm, unless the address is new.
+    #[arg(long)]
+    checked: bool,
     /// Remove the routine. Other options then declare a new one.
     #[arg(long)]
     clear: bool,
@@ -30,6 +33,7 @@ struct RoutineJson {
     bucket: String,
     pruned_after_ms: Option<u64>,
     alarm_percent: Option<u32>,
+    checked: bool,
 }
 
 /// Changes the given parts of the routine, and prints it.
@@ -45,6 +49,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         routine.pruned_after_ms = age_ms;
     }
     routine.alarm_percent = arguments.alarm_percent.or(routine.alarm_percent);
+    routine.is_checked |= arguments.checked;
     if routine != present {
         bucket.set(wire::SetBucket { routine: Some(routine), ..Default::default() }).await?;
         // A server of an earlier release drops the field.
@@ -58,10 +63,14 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         bucket: arguments.name.to_string(),
         pruned_after_ms: Some(routine.pruned_after_ms).filter(|ms| *ms != 0),
         alarm_percent: routine.alarm_percent,
+        checked: routine.is_checked,
     };
     session.format.print(&json, || {
         let mut lines = vec![labelled("routine", &routine.to_string())];
-        if routine != wire::Routine::default() {
+        if routine.is_checked {
+            lines.push(labelled("risk", "a thief on the program's own machine can copy the bucket without an alarm"));
+        }
+        if routine.pruned_after_ms != 0 || routine.alarm_percent.is_some() {
             let risk = "an intruder can do the same without an alarm; only the grace period, locks and a vault keep those versions";
             lines.push(labelled("risk", risk));
         }

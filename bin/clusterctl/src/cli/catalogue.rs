@@ -151,6 +151,13 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
         &["dijon", "dijon --since 2026-12-24T18:00:00+01:00", "dijon --close --by CADOLEA192B7F3K4M5N6"],
     ),
     (
+        "tenant taken",
+        Operand,
+        &[
+            "dijon --by CADOLEA192B7F3K4M5N6 --since 2026-12-24T18:00:00+01:00 --table taken.csv --summary taken.txt --language fr",
+        ],
+    ),
+    (
         "tenant changes",
         Operand,
         &["dijon --by CADOLEA192B7F3K4M5N6 --since 2026-12-24T18:00:00+01:00", "dijon --by operator/alice"],
@@ -173,7 +180,7 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
     ("bucket routine", Needs, &["backups", "backups --pruned-after 14d", "restic --alarm-percent 40"]),
     ("bucket rm", Needs, &["share --with-objects --dry-run"]),
     ("bucket ls", Needs, &[""]),
-    ("usage", FlagFilters, &["dijon", "--buckets --csv", "--metadata"]),
+    ("usage", FlagFilters, &["dijon", "--buckets --csv", "--metadata", "--traffic dijon"]),
     (
         "portal invite",
         Operand,
@@ -182,9 +189,18 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
     ("portal members", Filters, &["dijon"]),
     ("portal remove", Operand, &["dijon ID"]),
     ("portal revoke", Filters, &["--since 2026-12-24T18:00:00+01:00 --dry-run"]),
-    ("s3 key add", Needs, &["--preset backup --bucket backups --description restic"]),
+    (
+        "s3 key add",
+        Needs,
+        &["--preset backup --bucket backups --description restic", "--bucket share --from 192.0.2.0/28"],
+    ),
+    ("s3 key bind", Owner, &["ID", "ID --from 192.0.2.7 --from 2001:db8::/48"]),
     ("s3 key ls", Filters, &[""]),
-    ("s3 key limit", Owner, &["ID --deleted-bytes 50GB", "ID --deleted-versions 10000 --then freeze"]),
+    (
+        "s3 key limit",
+        Owner,
+        &["ID --deleted-bytes 50GB", "ID --deleted-versions 10000 --then freeze", "ID --read-bytes 50GB"],
+    ),
     ("s3 key suspend", Owner, &["ID"]),
     ("s3 key resume", Owner, &["ID"]),
     ("s3 key rm", Owner, &["ID"]),
@@ -199,6 +215,7 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
     ("s3 tenant-key renew", Operand, &["dijon"]),
     ("s3 encryption status", Filters, &["--count"]),
     ("s3 encryption require", Operand, &["dijon", "--all"]),
+    ("s3 records", Refused, &["", "--keep 180d"]),
     ("s3 verify", Filters, &["--resume verify.json", "--tenant dijon backups"]),
     ("object put", Needs, &["budget.ods share/2026/", "-r /srv/archive share/archive"]),
     ("object get", Needs, &["share/2026/budget.ods ."]),

@@ -17,7 +17,7 @@ First steps:
 const EXIT_CODES: &str = "Exit status: 0 done; 1 failed, or some data is damaged or not saved; 2 wrong usage; \
                           3 no such tenant, bucket or object; 4 status, health or prove found a problem; 5 can-stop says no; \
                           6 the change needs a second operator's approval, or recover waits for you; \
-                          7 prove or a recovery found unreadable or missing data; 8 a recovery leaves doubts";
+                          7 prove or a recovery found unreadable or missing data; 8 a recovery leaves doubts, or records of reads are missing";
 
 /// All commands, with their help.
 pub(super) fn grammar() -> clap::Command {

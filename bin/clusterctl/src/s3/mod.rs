@@ -3,6 +3,7 @@
 pub(crate) mod copies;
 pub(crate) mod encryption;
 pub(crate) mod key;
+mod records;
 pub(crate) mod rotate;
 mod sealing_key;
 mod tenant_key;
@@ -21,6 +22,8 @@ pub(crate) enum Command {
     /// Access keys, with which S3 clients sign their requests.
     #[command(subcommand)]
     Key(key::KeyCommand),
+    /// Show whether gateways record which objects each access key reads, or switch that on. `tenant taken` needs these records.
+    Records(records::Arguments),
     /// Create or rotate the sealing key, which encrypts tenant keys and the secrets of access keys. Gateways and operators share it.
     SealingKey(sealing_key::Arguments),
     /// The keys of tenants, which encrypt the keys of their objects.
@@ -52,6 +55,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::SealingKey(arguments) => return sealing_key::run(session, arguments).await,
         Command::TenantKey(command) => return tenant_key::run(session, command).await,
         Command::Encryption(command) => encryption::run(session, command).await?,
+        Command::Records(arguments) => records::run(session, &arguments).await?,
         Command::Key(command) => key::run(session, command).await?,
     }
     Ok(ExitCode::SUCCESS)

@@ -28,5 +28,6 @@ pub(crate) mod signals;
 pub(crate) mod tenant_keys;
 pub(crate) mod tenants;
 pub(crate) mod trace;
+pub(crate) mod traffic;
 pub(crate) mod verbs;
 pub(crate) mod watch;

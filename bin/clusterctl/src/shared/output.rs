@@ -223,6 +223,14 @@ pub(crate) fn quantity_text(quantity: wire::Quantity) -> String {
     format!("{}, {}", count(quantity.versions, "version"), size(quantity.bytes))
 }
 
+/// A chart in one line. Any value has a bar, however small it is beside the highest.
+pub(crate) fn bars(series: &[u64]) -> String {
+    const BARS: [char; 9] = ['·', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+    let highest = u128::from(series.iter().copied().max().unwrap_or_default().max(1));
+    let height = |value: &u64| usize::try_from((u128::from(*value) * 8).div_ceil(highest)).unwrap_or(8);
+    series.iter().map(|value| BARS[height(value)]).collect()
+}
+
 /// A line with a label in its first column. The text may come from an intruder, so its control characters are escaped.
 pub(crate) fn labelled(label: &str, text: &str) -> String {
     format!("{label:<10}{}", printable(text))

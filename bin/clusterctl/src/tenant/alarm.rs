@@ -33,7 +33,8 @@ pub(crate) async fn run(session: &Session, name: &TenantName, percent: Option<u3
                     "the alarm is raised when tenant {name} loses {percent} % of its versions (at least {ALARM_VERSIONS_MIN}) \
                      or of its bytes (at least {}) in 24 hours\n\
                      from level 5 on, the same holds for each bucket; for one that a program prunes: \
-                     clusterctl --tenant {name} bucket routine BUCKET",
+                     clusterctl --tenant {name} bucket routine BUCKET\n\
+                     the same share of its bytes holds for the reads of each access key and certificate",
                     size(ALARM_BYTES_MIN)
                 )
             },

@@ -8,12 +8,10 @@ use proto::wire::{self, Quantity};
 use serde::Serialize;
 
 use crate::shared::authors::{ActorJson, Authors};
-use crate::shared::output::{count, exact_time, table, time};
+use crate::shared::output::{bars, count, exact_time, table, time};
 
 /// Lines of the text. JSON has all.
 const LINES_MAX: usize = 20;
-/// The heights of a column, from none to the highest of its line.
-const BARS: [char; 9] = ['·', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
 /// The lines of the chart, the one with the most losses first.
 pub(super) struct Evidence {
@@ -114,13 +112,6 @@ impl Evidence {
         }
         Some(text)
     }
-}
-
-/// Any loss has a bar, however small it is beside the highest.
-fn bars(series: &[u64]) -> String {
-    let highest = u128::from(series.iter().copied().max().unwrap_or_default().max(1));
-    let height = |value: &u64| usize::try_from((u128::from(*value) * 8).div_ceil(highest)).unwrap_or(8);
-    series.iter().map(|value| BARS[height(value)]).collect()
 }
 
 #[cfg(test)]

@@ -92,6 +92,12 @@ pub(crate) async fn thaw(session: &Session, tenants: &Tenants) -> anyhow::Result
             "the alarm of tenant {tenant} stays; to end it: clusterctl tenant incident {tenant} --close"
         ));
     }
+    for ledger in &ledgers {
+        for theft in &ledger.thefts {
+            let close = theft.close_command(&ledger.tenant);
+            note(&format!("the alarm for the reads of {} stays; to end it: {close}", theft.author()));
+        }
+    }
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::events::{self, EventJson, preparations};
 use super::evidence::{Evidence, LineJson};
+use super::thefts::{self, TheftJson};
 use crate::s3::key::{AccessKeyJson, key_json, key_table};
 use crate::shared::arguments::parse_time;
 use crate::shared::authors::{ActorJson, Authors};
@@ -17,6 +18,7 @@ use crate::shared::json::{QuantityJson, quantity_json};
 use crate::shared::output::{exact_time, labelled, quantity_text, table, time};
 use crate::shared::progress::spinner;
 use crate::shared::session::Session;
+use crate::shared::traffic::{self, AuthorTrafficJson};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -26,7 +28,7 @@ pub(crate) struct Arguments {
     /// Report the changes after this time. Default: the time before the first loss of the alarm, or else 24 hours ago.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     since: Option<Timestamp>,
-    /// End the alarm, and count the tenant's losses from zero. A freeze stays.
+    /// End the alarms, and count the tenant's losses and reads from zero. A freeze stays.
     #[arg(long, conflicts_with = "since")]
     close: bool,
     /// With --close: end only the alarms of this author. May be repeated.
@@ -45,6 +47,7 @@ struct Report {
     evidence: Evidence,
     authors: Authors,
     keys: Vec<wire::AccessKey>,
+    traffic: wire::GetTrafficReply,
 }
 
 /// Prints the report, or closes the alarm.
@@ -65,7 +68,8 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         Err(error) if error.code() == Some(ErrorCode::NoSuchTenant) => Vec::new(),
         keys => keys?,
     };
-    let report = Report::new(since_ms, now_ms, ledger, history, keys);
+    let traffic = traffic::if_counted(&session.connect().await?, name).await?;
+    let report = Report { traffic, ..Report::new(since_ms, now_ms, ledger, history, keys) };
     reading.finish_and_clear();
     session.format.print(&report.to_json(), || report.to_text());
     Ok(())
@@ -80,8 +84,13 @@ async fn close(
     let name = &arguments.name;
     let mut clears = Vec::new();
     if !arguments.by.is_empty() {
-        clears = Authors::read(admin, name).await?.called(&arguments.by)?;
+        // A key that has only read is no author of any change.
+        let mut authors = Authors::read(admin, name).await?.all();
+        authors.extend(ledger.thefts.iter().map(wire::Theft::author));
+        clears = Authors::from(authors).called(&arguments.by)?;
     }
+    let (closed_thefts, open_thefts): (Vec<_>, Vec<_>) =
+        ledger.thefts.iter().partition(|theft| clears.is_empty() || clears.contains(&theft.author().actor()));
     let is_meant = |alarm: &&wire::MassDeletion| {
         clears.is_empty() || clears.iter().any(|it| alarm.actor.as_ref() == Some(it))
     };
@@ -92,14 +101,17 @@ async fn close(
             tenant: name.to_string(),
             closes_alarm,
             clears,
+            clears_thefts: closed_thefts.iter().map(|theft| theft.author().actor()).collect(),
             ..Default::default()
         })
         .await?;
 
-    let json =
-        ClosedJson { tenant: name.to_string(), closed: !closed.is_empty(), frozen: ledger.frozen.is_some() };
+    let mut theft_lines = thefts::closed_lines(admin, name, &closed_thefts).await?;
+    theft_lines.extend(open_thefts.iter().map(|theft| format!("the alarm of {} stays", theft.author())));
+    let had_alarm = !closed.is_empty() || !closed_thefts.is_empty();
+    let json = ClosedJson { tenant: name.to_string(), closed: had_alarm, frozen: ledger.frozen.is_some() };
     session.format.print(&json, || {
-        let alarm = if closed.is_empty() { "had no alarm" } else { "has no alarm any more" };
+        let alarm = if had_alarm { "has no alarm any more" } else { "had no alarm" };
         let mut lines = vec![if closes_alarm {
             format!("tenant {name} {alarm}, and its losses count from zero")
         } else {
@@ -108,6 +120,7 @@ async fn close(
         for alarm in &open {
             lines.push(format!("the alarm of {} stays", alarm.author()));
         }
+        lines.extend(theft_lines);
         // A routine would also hide an intruder, and an operator's clean-up needs none.
         let is_by_program = |alarm: &wire::MassDeletion| alarm.actor.as_ref().and_then(monitor::health::operator).is_none();
         for alarm in closed.iter().filter(|alarm| !alarm.bucket.is_empty() && is_by_program(alarm)) {
@@ -159,7 +172,8 @@ impl Report {
         earlier.retain(|event| event.time_ms >= since_ms.saturating_sub(LOOK_BACK_MS));
         let evidence = Evidence::new(&history.activity, since_ms, now_ms);
         let events = history.events.into_iter().filter(|event| event.time_ms > since_ms).collect();
-        Self { since_ms, ledger, actors, events, earlier, evidence, authors: history.authors.into(), keys }
+        let (authors, traffic) = (history.authors.into(), wire::GetTrafficReply::default());
+        Self { since_ms, ledger, actors, events, earlier, evidence, authors, keys, traffic }
     }
 
     fn restore_command(&self, time_ms: u64) -> String {
@@ -198,6 +212,8 @@ impl Report {
             since_ms: self.since_ms,
             alarm: ledger.alarm.as_ref().map(alarm),
             suspects: ledger.suspects.iter().map(alarm).collect(),
+            thefts: ledger.thefts.iter().map(|theft| thefts::to_json(&ledger.tenant, theft)).collect(),
+            traffic: traffic::authors_json(&self.traffic),
             losses: self.evidence.to_json(&self.authors),
             undo: ledger.advised_undo().map(|restore| restore.command()),
             frozen: ledger
@@ -223,6 +239,7 @@ impl Report {
             parts.push(format!("no change is recorded after {since}"));
         }
         parts.extend(self.evidence.to_text());
+        parts.extend(traffic::authors_text(&self.traffic));
         if !self.actors.is_empty() {
             parts.push(format!("changes by actor, counted in whole hours:\n{}", self.actors_table()));
         }
@@ -248,7 +265,7 @@ impl Report {
     /// The commands to type, in their order.
     fn advice(&self) -> Vec<String> {
         let (ledger, tenant) = (&self.ledger, &self.ledger.tenant);
-        let mut lines = Vec::new();
+        let mut lines = thefts::advice(ledger);
         if ledger.frozen.is_none() {
             lines.push(format!("to stop an attack: clusterctl tenant freeze {tenant}"));
         }
@@ -260,6 +277,23 @@ impl Report {
                 ),
                 None => format!("to lock the intruder out: {command}"),
             };
+            if !lines.contains(&line) {
+                lines.push(line);
+            }
+        }
+        // Gangs copy the files before they encrypt them, and a small copy raises no alarm of its own.
+        let is_known =
+            |actor: &&wire::Actor| ledger.thefts.iter().any(|theft| theft.actor.as_ref() == Some(actor));
+        let keys = ledger
+            .alarms()
+            .iter()
+            .flat_map(|alarm| &alarm.actor)
+            .filter(|actor| !actor.access_key.is_empty());
+        for actor in keys.filter(|actor| !is_known(actor) && !self.traffic.days.is_empty()) {
+            let (word, since) = (actor.word(), time(self.since_ms.saturating_sub(LOOK_BACK_MS)));
+            let line = format!(
+                "to list the objects that it has read: clusterctl tenant taken {tenant} --by {word} --since {since}"
+            );
             if !lines.contains(&line) {
                 lines.push(line);
             }
@@ -308,6 +342,9 @@ impl Report {
         let ledger = &self.ledger;
         let mut alarms =
             Vec::from_iter(ledger.alarms().iter().map(|alarm| labelled("alarm", &self.alarm_text(alarm))));
+        alarms.extend(
+            ledger.thefts.iter().map(|theft| labelled("alarm", &monitor::health::theft_text(theft, ""))),
+        );
         if alarms.is_empty() {
             alarms.push(labelled("alarm", "none"));
         }
@@ -364,6 +401,9 @@ struct ReportJson {
     suspects: Vec<AlarmJson>,
     losses: Vec<LineJson>,
     undo: Option<String>,
+    /// From level 5 on: the alarms for reads, and the traffic of each access key and certificate.
+    thefts: Vec<TheftJson>,
+    traffic: Vec<AuthorTrafficJson>,
     frozen: Option<FrozenJson>,
     deleted_versions: u64,
     deleted_bytes: u64,

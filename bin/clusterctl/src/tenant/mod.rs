@@ -12,6 +12,8 @@ mod incident;
 mod limit;
 mod purge;
 pub(crate) mod restore;
+mod taken;
+mod thefts;
 
 use std::process::ExitCode;
 
@@ -56,7 +58,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         losses: loss_limits::LossLimits,
     },
-    /// Show or set the share of its data that it may lose in 24 hours before the alarm MASS_DELETION is raised.
+    /// Show or set the share of its data that it may lose, or that one key may read, in 24 hours before MASS_DELETION or MASS_READ is raised.
     Alarm {
         /// Name of the tenant.
         #[arg(value_name = "TENANT")]
@@ -87,6 +89,8 @@ pub(crate) enum Command {
     Incident(incident::Arguments),
     /// List the files and settings that an access key, a certificate or a member has changed.
     Changes(changes::Arguments),
+    /// List the objects that an access key has read, and write the report of a theft. Exit status 8 if records are missing.
+    Taken(taken::Arguments),
     /// Put a tenant's objects, versions, tags and settings back as they were at a time, or undo the changes of some authors. Shows the plan, asks, and waits.
     Restore(restore::Arguments),
     /// Destroy a tenant's deleted versions before their grace period is over. Shows the plan, and asks.
@@ -107,6 +111,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Thaw(tenants) => freeze::thaw(session, &tenants).await?,
         Command::Incident(arguments) => incident::run(session, &arguments).await?,
         Command::Changes(arguments) => changes::run(session, &arguments).await?,
+        Command::Taken(arguments) => return taken::run(session, &arguments).await,
         Command::Restore(arguments) => return restore::run(session, &arguments).await,
         Command::Purge(arguments) => purge::run(session, &arguments).await?,
     }

@@ -43,6 +43,7 @@
 //! activity    partition u16 | tenant name | 0 | hour u64 | actor as text [| 0 | bucket name]   Activity
 //! authors     partition u16 | tenant name | 0 | author u64   Author
 //! losses      partition u16 | bucket u32                     BucketLosses
+//! traffic     see `tenants/traffic.rs`
 //! sites       partition u16 | 0, 1, 2 | tenant name, or 3 | collection   VaultRow, SourceRow, TenantCopy or CopyHead
 //! feed        partition u16 | period u64 | bucket u32 | position u64   FeedRow
 //! copies      partition u16 | collection | key | 0 | not(version) u64 | not(point of arrival) u64   ObjectRow
@@ -158,9 +159,11 @@ pub const SWAPS: Table = "swaps";
 pub const AUTHORS: Table = "authors";
 /// The recent losses of each bucket, for its alarm.
 pub const LOSSES: Table = "losses";
+/// The traffic of each tenant and of its credentials, and the last report of each daemon.
+pub const TRAFFIC: Table = "traffic";
 
 /// All tables of the state.
-pub const ALL: [Table; 45] = [
+pub const ALL: [Table; 46] = [
     TOTALS,
     NODES,
     DISKS,
@@ -206,6 +209,7 @@ pub const ALL: [Table; 45] = [
     SWAPS,
     AUTHORS,
     LOSSES,
+    TRAFFIC,
 ];
 
 /// The only partition for now.

@@ -18,13 +18,14 @@ use crate::tenants::quota::Usage;
 
 const BY_BUCKET: [Table; 7] =
     [t::BUCKETS, t::BUCKET_SETTINGS, t::OBJECTS, t::VERSIONS, t::NULLS, t::OPEN_UPLOADS, t::LOSSES];
-const BY_TENANT: [Table; 10] = [
+const BY_TENANT: [Table; 11] = [
     t::LEDGERS,
     t::DELETED,
     t::PURGES,
     t::HISTORY,
     t::ACTIVITY,
     t::AUTHORS,
+    t::TRAFFIC,
     t::COPIES,
     t::POINTS,
     t::DEPARTURES,

@@ -198,7 +198,7 @@ impl GuardLayer {
         Ok(of_bucket.max(of_tenant))
     }
 
-    fn alarm_percent(&self, tenant: &str) -> u32 {
+    pub(super) fn alarm_percent(&self, tenant: &str) -> u32 {
         self.ledger(tenant).and_then(|ledger| ledger.alarm_percent).unwrap_or(ALARM_PERCENT)
     }
 

@@ -38,7 +38,13 @@ impl GuardLayer {
     }
 
     pub(crate) fn freeze(&mut self, tx: &mut Tx<'_>, freeze: wire::Freeze) -> Result<Outcome> {
-        for tenant in self.named_or_all(freeze.tenant)? {
+        let is_for_all = freeze.tenant.is_empty();
+        let mut tenants = self.named_or_all(freeze.tenant)?;
+        // A freeze lets an intruder read, so gateways have to go on recording that.
+        if is_for_all && self.level() >= proto::Level::TRAFFIC {
+            tenants.retain(|tenant| tenant != proto::traffic::RECORDS_TENANT);
+        }
+        for tenant in tenants {
             let reason = caller(tx).identity;
             self.freeze_tenant(tx, &tenant, caller(tx), reason)?;
         }

@@ -32,6 +32,7 @@ impl GuardLayer {
     pub(crate) fn forget_tenant(&mut self, tx: &mut Tx<'_>, name: &str) -> Result<()> {
         self.tenant(name)?;
         self.forget_access_keys(tx, name);
+        self.forget_traffic(tx, name)?;
         self.leave_tombstone(tx, name)?;
         self.end_credentials(tx, name, tx.now);
         self.remove_tenant_row(tx, name);

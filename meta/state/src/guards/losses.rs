@@ -111,7 +111,7 @@ impl GuardLayer {
                 "the limit of a tenant freezes it; only the limit of an access key can suspend",
             ));
         }
-        if set.clears.len() > SUSPECTS_MAX {
+        if set.clears.len().max(set.clears_thefts.len()) > SUSPECTS_MAX {
             return Err(invalid(format!("a tenant has at most {SUSPECTS_MAX} suspects")));
         }
         self.change_ledger(tx, &set.tenant, |ledger| {
@@ -123,6 +123,7 @@ impl GuardLayer {
         } else if !set.clears.is_empty() {
             self.clear_suspects(tx, &set.tenant, &set.clears)?;
         }
+        self.clear_thefts(tx, &set.tenant, &set.clears_thefts)?;
         Ok(Outcome::Done(true))
     }
 
@@ -131,9 +132,17 @@ impl GuardLayer {
         let now_ms = tx.now.as_millis();
         self.change_access_key(tx, &set.id, |key| {
             key.limit = set.limit.map_or(key.limit, limit_of);
+            key.read_bytes_max = set.read_bytes_max.unwrap_or(key.read_bytes_max);
+            if key.read_bytes_max == 0 {
+                key.reads.clear();
+            }
             match (set.is_suspended, key.suspended_ms) {
                 (Some(true), 0) => key.suspended_ms = now_ms,
-                (Some(false), 1..) => (key.suspended_ms, key.losses) = (0, Vec::new()),
+                (Some(false), 1..) => {
+                    key.suspended_ms = 0;
+                    key.losses.clear();
+                    key.reads.clear();
+                }
                 _ => {}
             }
         });

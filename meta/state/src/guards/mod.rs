@@ -7,6 +7,7 @@
 //! | [`activity`], [`scratch`] | the changes of each author are counted by bucket and hour, and scratch objects are told from losses |
 //! | [`losses`] | the losses of 24 hours stay within the limits of the tenant and of the access key |
 //! | [`alarm`], [`tenant_alarm`] | large losses raise an alarm for each suspect; below level 5, one for the tenant |
+//! | [`traffic`], [`theft`] | reported reads are counted, stay within the limit of their key, and raise an alarm if they are unusual |
 //! | [`purge`] | a deleted version stays for its whole grace, unless disks are proven to be full |
 //! | [`time`] | cluster time needs the signatures of a majority, and its jumps end no retention |
 //! | [`requests`] | operators sign the changes that weaken protection |
@@ -37,7 +38,9 @@ pub(crate) mod scratch;
 mod tenant_alarm;
 #[cfg(test)]
 mod testing;
+mod theft;
 pub mod time;
+mod traffic;
 pub mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};

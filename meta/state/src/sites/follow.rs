@@ -106,6 +106,7 @@ impl SiteLayer {
             self.change_tenant_copy(tx, &of.tenant, |copy| copy.served_created_ms = tenant.created_ms);
         }
         self.forget_access_keys(tx, &of.tenant);
+        self.forget_traffic(tx, &of.tenant)?;
         self.remove_tenant_row(tx, &of.tenant);
         self.change_ledger(tx, &of.tenant, |ledger| {
             ledger.frozen = None;

@@ -81,7 +81,7 @@ impl SiteLayer {
         let keys = self.access_key_rows().values().filter(|key| key.tenant == of.tenant).map(|key| {
             CopyRow::of_record(
                 key.id.clone(),
-                &wire::AccessKey { losses: Vec::new(), last_use: None, ..key.clone() },
+                &wire::AccessKey { losses: Vec::new(), reads: Vec::new(), last_use: None, ..key.clone() },
             )
         });
         let mut records = Vec::from_iter([CopyRow::of_record("", &record)].into_iter().chain(keys));

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use proto::limits::{ACCESS_KEY_BYTES_MAX, GRANTS_MAX, KEY_BYTES_MAX, KEY_USES_MAX};
+use proto::network::Network;
 use proto::{BucketName, ErrorCode, Failure, InvalidInput, Timestamp, wire};
 use wire::outcome::Outcome;
 
@@ -22,6 +23,11 @@ impl TenantLayer {
     /// All access keys, by id.
     pub(crate) fn access_key_rows(&self) -> &BTreeMap<String, wire::AccessKey> {
         &self.access_keys
+    }
+
+    /// The tenant of an access key that exists.
+    pub fn tenant_of_key(&self, id: &str) -> Option<&str> {
+        self.access_keys.get(id).map(|key| key.tenant.as_str())
     }
 
     pub(crate) fn add_access_key(&mut self, tx: &mut Tx<'_>, add: wire::AddAccessKey) -> Result<Outcome> {
@@ -133,6 +139,16 @@ pub(crate) fn check(key: &wire::AccessKey) -> Result<(), InvalidInput> {
     }
     if key.grants.is_empty() || key.grants.len() > GRANTS_MAX {
         return wrong(&format!("it has {} grants, expected 1 to {GRANTS_MAX}", key.grants.len()));
+    }
+    let networks = Network::of_key(key.networks.iter().map(String::as_str))?;
+    if !networks.iter().map(ToString::to_string).eq(key.networks.iter().cloned()) {
+        return wrong("its networks are not written in their shortest form, or one appears twice");
+    }
+    // A secret of format 1 opens with any networks.
+    if !networks.is_empty() && proto::keys::sealed_by(&key.sealed_secret) == 0 {
+        return wrong(
+            "a sealing key of 0.2 cannot seal networks: first type `clusterctl s3 sealing-key rotate`",
+        );
     }
     for grant in &key.grants {
         if !grant.bucket.is_empty() {

@@ -8,6 +8,7 @@
 //! | [`authors`] | the keys, certificates and members that have changed a tenant |
 //! | [`keys`] | the wrapped keys with which objects are encrypted |
 //! | [`ledger`] | deleted bytes, the freeze and the alarm of each tenant, as the [guards](crate::guards) have set them |
+//! | [`traffic`] | the bytes that each tenant and each of its credentials has read and written |
 //! | [`list`] | listings for clients |
 
 pub mod access_keys;
@@ -23,6 +24,7 @@ pub mod quota;
 pub(crate) mod rules;
 #[cfg(test)]
 mod testing;
+pub mod traffic;
 
 use std::collections::BTreeMap;
 

@@ -201,6 +201,7 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             SetLossRules => message!(SetLossRules, command_id: id, tenant: "t", closes_alarm: true),
             SetAccessKey => message!(SetAccessKey, command_id: id, id: "KEY"),
             NoteKeyUse => wire::NoteKeyUse::default(),
+            NoteTraffic => message!(NoteTraffic, reporter: "gateway/s3"),
             BeginRestore => message!(BeginRestore, command_id: id, restore: message!(Restore, tenant: "t", as_of_ms: START_MS, removes_newer: true)),
             ContinueRestore => message!(ContinueRestore, task: task),
             CopyRows => message!(CopyRows, command_id: id, collection: wire::Collection::new("t", "b"), removed: [message!(RowName, key: key, version: version)]),

@@ -30,6 +30,7 @@ mod restores;
 mod returns;
 mod revocations;
 mod sites;
+mod thefts;
 mod undo;
 mod uploads;
 mod versions;

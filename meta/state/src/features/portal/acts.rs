@@ -148,7 +148,10 @@ fn carry_out_act(
             })
         }
         Call::CreateKey(_) => return add_own_key(state, tx, roster, person, act, None),
-        Call::ReplaceKey(replace) => return add_own_key(state, tx, roster, person, act, Some(&replace.id)),
+        Call::ReplaceKey(wire::PortalReplaceKey { id, .. })
+        | Call::BindKey(wire::PortalBindKey { id, .. }) => {
+            return add_own_key(state, tx, roster, person, act, Some(id));
+        }
         Call::RemoveKey(id) => {
             own_key(state, &tenant, id)?;
             Action::DeleteAccessKey(wire::DeleteAccessKey { id: id.clone(), ..Default::default() })
@@ -213,7 +216,8 @@ pub(super) fn own_key<'a>(
     state.access_key_rows().get(id).filter(|key| key.tenant == tenant).ok_or_else(PortalRefusal::no_such_key)
 }
 
-/// Only the replacement of an operator's valid key may configure buckets. A replacement keeps the limit and the counted losses.
+/// Only the replacement of an operator's valid key may configure buckets. A replacement keeps the limits and their counts, and
+/// is bound to networks if the old key is.
 fn add_own_key(
     state: &mut SiteLayer,
     tx: &mut Tx<'_>,
@@ -229,7 +233,11 @@ fn add_own_key(
         key.grants.iter().any(|it| it.prefix.is_empty() && it.rights.contains(&Right::Configure.into()));
     let is_allowed = old.as_ref().map_or(!configures, |old| {
         let has_ended = (1..=tx.now.as_millis()).contains(&old.expires_ms);
-        old.grants == key.grants && old.suspended_ms == 0 && !(configures && has_ended)
+        // Members cannot make a key that configures buckets, so they cannot move one to other networks either.
+        let keeps_binding = old.networks.is_empty()
+            || old.networks == key.networks
+            || (!configures && !key.networks.is_empty());
+        old.grants == key.grants && keeps_binding && old.suspended_ms == 0 && !(configures && has_ended)
     });
     if !is_allowed || key.tenant != *tenant {
         return Err(PortalProblem::Forbidden.because("only operators make such an access key").into());
@@ -248,7 +256,10 @@ fn add_own_key(
         Action::AddAccessKey(wire::AddAccessKey { key: Some(key), ..Default::default() }),
     )?;
     let old = old.unwrap_or_default();
-    state.change_access_key(tx, &id, |key| (key.limit, key.losses) = (old.limit, old.losses));
+    state.change_access_key(tx, &id, |key| {
+        (key.limit, key.losses) = (old.limit, old.losses);
+        (key.read_bytes_max, key.reads) = (old.read_bytes_max, old.reads);
+    });
     let (created_by, created_ms) = (person.to_owned(), tx.now.as_millis());
     roster.keys.push(wire::PortalKeyOrigin { id, created_by, created_ms, replaces: old.id });
     Ok(())
@@ -370,7 +381,8 @@ fn describe(roster: &PortalRoster, call: &Call, act: &PortalAct) -> Entry {
         }
         Call::SetRoutine(set) => (set.bucket.as_str(), set.routine.unwrap_or_default().to_string()),
         Call::CreateKey(_) => (act.key.as_ref().map_or("", |key| &key.id), key),
-        Call::ReplaceKey(replace) => (replace.id.as_str(), key),
+        Call::ReplaceKey(wire::PortalReplaceKey { id, .. })
+        | Call::BindKey(wire::PortalBindKey { id, .. }) => (id.as_str(), key),
         Call::Invite(asked) => match &act.invitation {
             Some(invitation) => return Entry::of_invitation(invitation),
             None => (asked.name.as_str(), format!("as {}", asked.role().name())),

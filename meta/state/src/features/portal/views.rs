@@ -22,9 +22,9 @@ use crate::features::portal::sessions::visit;
 use crate::features::portal::usage::usage_by_day;
 use crate::features::restore::plan_restore;
 use crate::sites::SiteLayer;
-use crate::tenants::access_keys;
 use crate::tenants::list::list_buckets;
 use crate::tenants::quota::Usage;
+use crate::tenants::{access_keys, traffic};
 
 const BUCKETS_PAGE: usize = 1_000;
 const RESTORES_MAX: usize = 10;
@@ -113,6 +113,10 @@ fn view(
         Call::Authors(list) => Answer::Authors(authors::list_authors(state, kv, &tenant.name, &list.ids)?),
         Call::Changes(list) => Answer::Changes(authors::list_changes(state, kv, &tenant.name, list)?),
         Call::Losses(_) => Answer::Losses(authors::losses(state, kv, tenant, now)?),
+        Call::Traffic(get) => {
+            let own = wire::GetTraffic { tenant: tenant.name.clone(), ..get.clone() };
+            Answer::Traffic(traffic::get(state, kv, &own, now)?)
+        }
         Call::PreviewUndo(undo) => {
             let restore = Some(authors::restore_for(state, kv, &tenant.name, undo)?);
             Answer::Preview(plan_restore(state, kv, wire::PlanRestore { restore, progress }, now)?)
@@ -126,7 +130,10 @@ fn view(
         Call::Buckets(list) => Answer::Buckets(own_buckets(state, kv, tenant, &list.after)?),
         Call::Keys(_) => {
             let mut keys = access_keys::list(state, &wire::ListAccessKeys { tenant: roster.tenant })?.keys;
-            keys.iter_mut().for_each(|key| key.losses.clear());
+            for key in &mut keys {
+                key.losses.clear();
+                key.reads.clear();
+            }
             Answer::Keys(wire::PortalKeys { keys, origins: roster.keys })
         }
         Call::People(_) => {
@@ -145,7 +152,10 @@ fn view(
         Call::Invite(invite) if invite.role().level() > state.level() => {
             return Err(wire::PortalRefusal::needs_level(invite.role().level()).into());
         }
-        Call::ReplaceKey(replace) if own_key(state, &tenant.name, &replace.id)?.suspended_ms != 0 => {
+        Call::ReplaceKey(wire::PortalReplaceKey { id, .. })
+        | Call::BindKey(wire::PortalBindKey { id, .. })
+            if own_key(state, &tenant.name, id)?.suspended_ms != 0 =>
+        {
             return Err(wire::PortalProblem::Forbidden
                 .because("the access key is suspended: ask an operator")
                 .into());

@@ -1,5 +1,7 @@
 //! `clusterctl usage`: the usage and the quotas of tenants and buckets.
 
+mod traffic;
+
 use std::cmp::Reverse;
 
 use anyhow::bail;
@@ -30,6 +32,9 @@ pub(crate) struct Arguments {
     /// Show the kinds of rows in the metadata of each tenant, the largest tenant first.
     #[arg(long, conflicts_with_all = ["name", "buckets", "csv"])]
     metadata: bool,
+    /// Show the bytes that each tenant has read and written. With TENANT: by day, and by access key or certificate.
+    #[arg(long, conflicts_with_all = ["buckets", "metadata"])]
+    traffic: bool,
 }
 
 /// A tenant's deleted versions, and whether it is frozen. A bucket, and a cluster below level 3, have none of these values.
@@ -292,6 +297,9 @@ fn text(name: &str) -> String {
 pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
     if arguments.csv && session.format == Format::Json {
         bail!("--csv and --json cannot be used together");
+    }
+    if arguments.traffic {
+        return traffic::show(session, arguments).await;
     }
     let cluster = session.connect().await?;
     let mut all = Vec::new();

@@ -1,5 +1,7 @@
 //! `clusterctl s3 key`: the access keys of S3 clients.
 
+mod bind;
+
 use std::path::PathBuf;
 
 use ::s3::access_keys::{self, Preset};
@@ -11,14 +13,16 @@ use proto::limits::DAY_MS;
 use proto::text::shell_word;
 use proto::wire::change_request::Change;
 use proto::wire::{AccessKey, Grant, Right};
-use proto::{BucketName, ErrorCode, Failure, Timestamp, wire};
+use proto::{BucketName, ErrorCode, Failure, Timestamp, TypedSize, wire};
 use serde::Serialize;
 
 use crate::shared::approval::{self, Request, RequestJson, Submitted};
+use crate::shared::arguments::Limit;
 use crate::shared::key_file::KeyFile;
 use crate::shared::loss_limits::{self, LossLimitJson, LossLimits};
 use crate::shared::output::{note, table, time};
 use crate::shared::session::Session;
+use crate::shared::traffic;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeyCommand {
@@ -26,22 +30,27 @@ pub(crate) enum KeyCommand {
     Add(NewKey),
     /// List the access keys with their last use, without their secrets.
     Ls,
-    /// Show or set the data that an access key may delete or replace in 24 hours.
+    /// Make a new key with the rights of this one, which works only from some networks.
+    Bind(bind::Arguments),
+    /// Show or set the data that an access key may delete, replace or read in 24 hours.
     Limit {
         /// Id of the access key.
         id: String,
         #[command(flatten)]
         limits: LossLimits,
-        /// The effect of exceeding the limit.
+        /// The effect of exceeding the limit on deleted data.
         #[arg(long, value_enum)]
         then: Option<Consequence>,
+        /// The most bytes that may be read in 24 hours: 50GB, or none. Beyond it, the key is suspended, and its downloads end.
+        #[arg(long, value_name = "SIZE")]
+        read_bytes: Option<Limit<TypedSize>>,
     },
     /// Refuse the requests of an access key until it is resumed.
     Suspend {
         /// Id of the access key.
         id: String,
     },
-    /// Accept a suspended access key again. Its deletions count from zero.
+    /// Accept a suspended access key again. Its deletions and reads count from zero.
     Resume {
         /// Id of the access key.
         id: String,
@@ -73,6 +82,9 @@ pub(crate) struct NewKey {
     /// Limit the key to objects whose keys begin with this prefix.
     #[arg(long, default_value = "", requires = "bucket")]
     prefix: String,
+    /// Accept the key only from this address or network, such as 192.0.2.0/28 or 2001:db8::/48. May be repeated.
+    #[arg(long, value_name = "NETWORK")]
+    from: Vec<String>,
     /// The purpose of the key, shown to other operators.
     #[arg(long, default_value = "")]
     description: String,
@@ -100,6 +112,7 @@ enum PresetName {
 pub(super) async fn run(session: &Session, command: KeyCommand) -> anyhow::Result<()> {
     if session.tenant.is_some()
         && let KeyCommand::Limit { id, .. }
+        | KeyCommand::Bind(bind::Arguments { id, .. })
         | KeyCommand::Suspend { id }
         | KeyCommand::Resume { id }
         | KeyCommand::Rm { id } = &command
@@ -110,7 +123,10 @@ pub(super) async fn run(session: &Session, command: KeyCommand) -> anyhow::Resul
     match command {
         KeyCommand::Add(new) => add(session, &new).await,
         KeyCommand::Ls => list(session).await,
-        KeyCommand::Limit { id, limits, then } => limit_key(session, &id, limits, then).await,
+        KeyCommand::Bind(arguments) => bind::run(session, &arguments).await,
+        KeyCommand::Limit { id, limits, then, read_bytes } => {
+            limit_key(session, &id, limits, then, read_bytes).await
+        }
         KeyCommand::Suspend { id } => suspend_key(session, &id, true).await,
         KeyCommand::Resume { id } => suspend_key(session, &id, false).await,
         KeyCommand::Rm { id } => remove(session, &id).await,
@@ -134,7 +150,9 @@ struct RemovedJson {
 
 async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
     let config = session.s3()?;
-    let ring = KeyFile::read(&config.sealing_key)?.ring;
+    KeyFile::read(&config.sealing_key)?;
+    let networks = access_keys::networks(&new.from)?;
+    ensure!(new.from.is_empty() || !networks.is_empty(), "--from names no network");
     let rng = OsRng::new();
     let (id, secret) = match (&new.import, &new.secret_file) {
         (Some(id), Some(file)) => {
@@ -181,40 +199,80 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
         let end = new.days.checked_mul(DAY_MS).and_then(|life| life.checked_add(cluster.now().as_millis()));
         end.context("--days is too large: use --days 0 for a key that never expires")?
     };
-    let key = AccessKey {
-        id: id.clone(),
-        tenant,
-        grants,
-        description: new.description.clone(),
-        expires_ms,
-        ..Default::default()
-    };
-    let key = access_keys::seal(&cluster, &ring, key, &secret).await?;
-    anyhow::ensure!(
-        !session.is_operator() || !keys::rotation::is_foreign(&cluster, &ring).await?,
-        "no running gateway has a sealing key of {}, so none would accept the access key: use the gateways' file",
-        config.sealing_key.display()
-    );
-    let request = match approval::submit(session, Change::AddAccessKey(key.clone()), false).await? {
-        Submitted::Made(_) => None,
-        Submitted::Signed(request) => Some(*request),
-    };
-    let told = AddedJson {
-        request: request.as_ref().map(Request::to_json),
-        secret: secret.clone(),
-        endpoint: config.endpoint.clone(),
-        key: key_json(&key),
-    };
-    session.format.print(&told, || {
-        let expires = if expires_ms == 0 { "never".to_owned() } else { time(expires_ms) };
-        let may = key.grants.iter().map(grant_text).collect::<Vec<_>>().join("; ");
-        format!(
-            "access key  {id}\nsecret      {secret}   (shown this once)\ntenant      {}\nmay         {may}\nexpires     {expires}\n{}",
-            key.tenant,
-            request.as_ref().map_or_else(|| lines(&config, &id, &secret, new), Request::to_text)
-        )
-    });
-    request.map_or(Ok(()), |request| request.outcome())
+    if !networks.is_empty() {
+        traffic::days(&cluster, &tenant, "--from").await?;
+    }
+    let description = new.description.clone();
+    let key =
+        AccessKey { id: id.clone(), tenant, grants, description, expires_ms, networks, ..Default::default() };
+    let added = Added::submit(session, key, secret.clone()).await?;
+    added.print(session, &lines(&config, &id, &secret, new));
+    if !added.waits() && super::records::settings(&cluster).await.is_ok_and(|bucket| bucket.is_none()) {
+        let tenant = &added.key.tenant;
+        if traffic::days(&cluster, tenant, "").await.is_ok() {
+            note(&format!(
+                "if a key is stolen, nothing will tell what it has read; to record that: {}",
+                super::records::SWITCH_ON
+            ));
+        }
+    }
+    added.outcome()
+}
+
+/// A new key, which exists or waits for an approval.
+pub(super) struct Added {
+    key: AccessKey,
+    secret: String,
+    endpoint: Option<String>,
+    request: Option<Request>,
+}
+
+impl Added {
+    /// Seals the secret, and adds the key.
+    pub(super) async fn submit(session: &Session, key: AccessKey, secret: String) -> anyhow::Result<Self> {
+        let (config, cluster) = (session.s3()?, session.connect().await?);
+        let ring = KeyFile::read(&config.sealing_key)?.ring;
+        let key = access_keys::seal(&cluster, &ring, key, &secret).await?;
+        anyhow::ensure!(
+            !session.is_operator() || !keys::rotation::is_foreign(&cluster, &ring).await?,
+            "no running gateway has a sealing key of {}, so none would accept the access key: use the gateways' file",
+            config.sealing_key.display()
+        );
+        let request = match approval::submit(session, Change::AddAccessKey(key.clone()), false).await? {
+            Submitted::Made(_) => None,
+            Submitted::Signed(request) => Some(*request),
+        };
+        Ok(Self { key, secret, endpoint: config.endpoint, request })
+    }
+
+    pub(super) fn waits(&self) -> bool {
+        self.request.is_some()
+    }
+
+    /// `then` follows the key, unless it waits.
+    pub(super) fn print(&self, session: &Session, then: &str) {
+        let Self { key, secret, endpoint, request } = self;
+        let told = AddedJson {
+            request: request.as_ref().map(Request::to_json),
+            secret: secret.clone(),
+            endpoint: endpoint.clone(),
+            key: key_json(key),
+        };
+        session.format.print(&told, || {
+            let expires = if key.expires_ms == 0 { "never".to_owned() } else { time(key.expires_ms) };
+            format!(
+                "access key  {}\nsecret      {secret}   (shown this once)\ntenant      {}\nmay         {}\nexpires     {expires}\n{}",
+                key.id,
+                key.tenant,
+                rights_text(key),
+                request.as_ref().map_or_else(|| then.to_owned(), Request::to_text)
+            )
+        });
+    }
+
+    pub(super) fn outcome(self) -> anyhow::Result<()> {
+        self.request.map_or(Ok(()), |request| request.outcome())
+    }
 }
 
 /// The reply of `s3 key add`.
@@ -254,7 +312,6 @@ async fn list(session: &Session) -> anyhow::Result<()> {
 pub(crate) fn key_table(keys: &[AccessKey]) -> String {
     let row = |key: &AccessKey| {
         let expires = if key.expires_ms == 0 { "never".to_owned() } else { time(key.expires_ms) };
-        let may = key.grants.iter().map(grant_text).collect::<Vec<_>>().join("; ");
         let last_use =
             key.last_use.as_ref().map(|last| format!("{} from {}", time(last.time_ms), last.address));
         let suspended =
@@ -262,16 +319,34 @@ pub(crate) fn key_table(keys: &[AccessKey]) -> String {
         vec![
             key.id.clone(),
             key.tenant.clone(),
-            may,
+            rights_text(key),
             time(key.created_ms),
             expires,
             key.description.clone(),
             last_use.unwrap_or_else(|| "not seen".to_owned()),
-            suspended.or_else(|| key.limit.map(loss_limits::text)).unwrap_or_default(),
+            suspended.unwrap_or_else(|| limits_text(key)),
         ]
     };
     let header = ["access key", "tenant", "may", "created", "expires", "description", "last use", "limit"];
     table(&header, &[], keys.iter().map(row).collect())
+}
+
+/// The grants of a key, and its networks.
+fn rights_text(key: &AccessKey) -> String {
+    let mut parts = Vec::from_iter(key.grants.iter().map(grant_text));
+    if !key.networks.is_empty() {
+        parts.push(format!("only from {}", key.networks.join(", ")));
+    }
+    parts.join("; ")
+}
+
+pub(super) fn limits_text(key: &AccessKey) -> String {
+    let reads = (key.read_bytes_max != 0).then(|| format!("reads {}", read_limit_text(key.read_bytes_max)));
+    Vec::from_iter(key.limit.map(loss_limits::text).into_iter().chain(reads)).join("; ")
+}
+
+fn read_limit_text(bytes: u64) -> String {
+    format!("{} in 24 hours, then suspend", TypedSize::of_limit(bytes))
 }
 
 fn right_name(right: i32) -> &'static str {
@@ -314,6 +389,8 @@ pub(crate) fn key_json(key: &AccessKey) -> AccessKeyJson {
         last_use_address: key.last_use.as_ref().map(|last| last.address.clone()),
         suspended_ms: (key.suspended_ms != 0).then_some(key.suspended_ms),
         deleted_limit: key.limit.map(loss_limits::to_json),
+        read_bytes_max: (key.read_bytes_max != 0).then_some(key.read_bytes_max),
+        networks: key.networks.clone(),
     }
 }
 
@@ -331,6 +408,9 @@ pub(crate) struct AccessKeyJson {
     last_use_address: Option<String>,
     suspended_ms: Option<u64>,
     deleted_limit: Option<LossLimitJson>,
+    read_bytes_max: Option<u64>,
+    /// Empty if the key works from anywhere.
+    networks: Vec<String>,
 }
 
 /// The rights of a key in a bucket. An empty name means all buckets.
@@ -356,11 +436,13 @@ async fn limit_key(
     id: &str,
     limits: LossLimits,
     then: Option<Consequence>,
+    read_bytes: Option<Limit<TypedSize>>,
 ) -> anyhow::Result<()> {
     let admin = session.admin().await?;
     let key = admin.access_keys(None).await?.into_iter().find(|key| key.id == id);
     let missing = format!("there is no access key {id}: see `clusterctl s3 key ls`");
-    let present = key.ok_or_else(|| Failure::new(ErrorCode::NoSuchAccessKey, missing))?.limit;
+    let key = key.ok_or_else(|| Failure::new(ErrorCode::NoSuchAccessKey, missing))?;
+    let present = key.limit;
     let suspends =
         then.map_or(present.is_none_or(|limit| limit.suspends), |then| then == Consequence::Suspend);
     let wanted = wire::LossLimit { suspends, ..limits.applied_to(present.unwrap_or_default()) };
@@ -369,17 +451,37 @@ async fn limit_key(
         then.is_none() || limit.is_some(),
         "--then needs a limit: add --deleted-bytes or --deleted-versions"
     );
+    let mut set = wire::SetAccessKey { id: id.to_owned(), ..Default::default() };
     if limits.is_given() || then.is_some() {
-        let limit = Some(limit.unwrap_or_default());
-        admin.set_access_key(wire::SetAccessKey { id: id.to_owned(), limit, ..Default::default() }).await?;
+        set.limit = Some(limit.unwrap_or_default());
     }
-    session.format.print(
-        &LimitJson { id: id.to_owned(), deleted_limit: limit.map(loss_limits::to_json) },
-        || match limit {
+    if let Some(Limit(typed)) = read_bytes {
+        let bytes = typed.map(|typed| typed.size().0);
+        ensure!(
+            bytes != Some(0),
+            "a key that may read nothing needs no limit: suspend it, or give --read-bytes a larger size"
+        );
+        traffic::days(&session.connect().await?, &key.tenant, "--read-bytes").await?;
+        set.read_bytes_max = Some(bytes.unwrap_or(0));
+    }
+    let read_bytes_max = Some(set.read_bytes_max.unwrap_or(key.read_bytes_max)).filter(|max| *max != 0);
+    if set.limit.is_some() || set.read_bytes_max.is_some() {
+        admin.set_access_key(set).await?;
+    }
+
+    let json =
+        LimitJson { id: id.to_owned(), deleted_limit: limit.map(loss_limits::to_json), read_bytes_max };
+    session.format.print(&json, || {
+        let deletions = match limit {
             Some(limit) => format!("access key {id} may delete {}", loss_limits::text(limit)),
             None => format!("access key {id} has no limit on deleted data"),
-        },
-    );
+        };
+        match read_bytes_max {
+            Some(bytes) => format!("{deletions}\nit may read {}", read_limit_text(bytes)),
+            None if read_bytes.is_some() => format!("{deletions}\nit has no limit on reads"),
+            None => deletions,
+        }
+    });
     Ok(())
 }
 
@@ -388,6 +490,7 @@ async fn limit_key(
 struct LimitJson {
     id: String,
     deleted_limit: Option<LossLimitJson>,
+    read_bytes_max: Option<u64>,
 }
 
 /// Suspends or resumes an access key.

@@ -1,0 +1,217 @@
+//! The times for which records of reads are missing. This module never waits.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use proto::limits::{DAY_MS, HOUR_MS};
+use proto::wire::{AuthorTraffic, ReadRecords, TrafficPeriod};
+
+/// A time in which the key may have read objects that no record names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// By cluster time, in milliseconds since 1970.
+    pub time_ms: Range<u64>,
+    /// Why the records are missing.
+    pub cause: Cause,
+}
+
+/// The reason for a [`Gap`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// No gateway has records: they were switched off or have expired, or no gateway ran.
+    NoRecords,
+    /// The records of this gateway have a hole: it could not store them, or they were deleted or cannot be read.
+    Hole(String),
+    /// The records of this gateway end, although it was not stopped: it has crashed, or cannot store them.
+    End(String),
+    /// Some gateway has served the key while it stored no records. The cluster knows only the hour or the day.
+    Unrecorded,
+}
+
+/// The periods of one gateway process.
+#[derive(Default)]
+struct Process {
+    gateway: String,
+    periods: Vec<Range<u64>>,
+    has_stopped: bool,
+}
+
+impl Process {
+    fn begin_ms(&self) -> u64 {
+        self.periods.iter().map(|period| period.start).min().unwrap_or_default()
+    }
+
+    fn end_ms(&self) -> u64 {
+        self.periods.iter().map(|period| period.end).max().unwrap_or_default()
+    }
+}
+
+/// The periods whose records were read.
+#[derive(Default)]
+pub(super) struct Coverage(BTreeMap<u64, Process>);
+
+impl Coverage {
+    pub(super) fn add(&mut self, records: &ReadRecords) {
+        let process = self.0.entry(records.instance).or_default();
+        process.gateway.clone_from(&records.gateway);
+        process.periods.push(records.from_ms..records.until_ms);
+        process.has_stopped |= records.is_last;
+    }
+
+    /// The gateways that have stored records after `alive_ms`, and have not reached `until_ms` yet.
+    pub(super) fn awaited(&self, alive_ms: u64, until_ms: u64) -> Vec<String> {
+        let is_awaited = |process: &&Process| {
+            !process.has_stopped
+                && (alive_ms..until_ms).contains(&process.end_ms())
+                && self.successor_ms(process).is_none()
+        };
+        self.0.values().filter(is_awaited).map(|process| process.gateway.clone()).collect()
+    }
+
+    /// The time at which the gateway was started again. The earlier process has ended by then.
+    fn successor_ms(&self, process: &Process) -> Option<u64> {
+        let later = self
+            .0
+            .values()
+            .filter(|other| other.gateway == process.gateway && !std::ptr::eq(*other, process));
+        later.map(Process::begin_ms).filter(|begin_ms| *begin_ms >= process.end_ms()).min()
+    }
+
+    /// The gaps within `asked`, in the order of time. `traffic` is the cluster's count for the key.
+    pub(super) fn gaps(&self, asked: &Range<u64>, traffic: Option<&AuthorTraffic>) -> Vec<Gap> {
+        let mut gaps = Vec::new();
+        let all = self.0.values().flat_map(|process| process.periods.iter().cloned());
+        let without_records = holes(all, asked.clone());
+        for process in self.0.values() {
+            let name = || process.gateway.clone();
+            for hole in holes(process.periods.iter().cloned(), process.begin_ms()..process.end_ms()) {
+                gaps.push(Gap { time_ms: hole, cause: Cause::Hole(name()) });
+            }
+            if !process.has_stopped {
+                let end_ms = self.successor_ms(process).unwrap_or(u64::MAX);
+                gaps.push(Gap { time_ms: process.end_ms()..end_ms, cause: Cause::End(name()) });
+            }
+        }
+        gaps.extend(
+            traffic.into_iter().flat_map(unrecorded).map(|time_ms| Gap { time_ms, cause: Cause::Unrecorded }),
+        );
+        for gap in &mut gaps {
+            gap.time_ms = gap.time_ms.start.max(asked.start)..gap.time_ms.end.min(asked.end);
+        }
+        // The last records of the only gateway end where all records end, and the name of the gateway says more.
+        for time_ms in without_records {
+            if !gaps.iter().any(|gap| gap.time_ms == time_ms) {
+                gaps.push(Gap { time_ms, cause: Cause::NoRecords });
+            }
+        }
+        gaps.retain(|gap| !gap.time_ms.is_empty());
+        gaps.sort_by_key(|gap| (gap.time_ms.start, gap.time_ms.end));
+        gaps
+    }
+}
+
+/// The parts of `within` that no period covers.
+fn holes(periods: impl Iterator<Item = Range<u64>>, within: Range<u64>) -> Vec<Range<u64>> {
+    let mut periods = Vec::from_iter(periods.filter(|period| !period.is_empty()));
+    periods.sort_by_key(|period| period.start);
+    let mut holes = Vec::new();
+    let mut covered_ms = within.start;
+    for period in periods {
+        holes.push(covered_ms..period.start.min(within.end));
+        covered_ms = covered_ms.max(period.end);
+    }
+    holes.push(covered_ms..within.end);
+    holes.retain(|hole| !hole.is_empty());
+    holes
+}
+
+/// The hours in which a gateway without records has served the key, and such days if their hours are no longer known.
+fn unrecorded(traffic: &AuthorTraffic) -> Vec<Range<u64>> {
+    let marked = |periods: &[TrafficPeriod], length_ms: u64| {
+        let marked = periods.iter().filter(|period| period.traffic.is_some_and(|it| it.is_unrecorded));
+        Vec::from_iter(marked.map(|period| period.number * length_ms..(period.number + 1) * length_ms))
+    };
+    let mut times = marked(&traffic.hours, HOUR_MS);
+    let latest_hour = traffic.hours.last().map(|hour| hour.number);
+    let hours_begin_ms = latest_hour
+        .map_or(u64::MAX, |hour| (hour + 1).saturating_sub(proto::traffic::AUTHOR_HOURS) * HOUR_MS);
+    for day in marked(&traffic.days, DAY_MS) {
+        times.push(day.start..day.end.min(hours_begin_ms.max(day.start)));
+    }
+    times.retain(|time| !time.is_empty());
+    times.sort_by_key(|time| time.start);
+    // Neighbours become one gap.
+    times.dedup_by(|later, earlier| {
+        let is_adjacent = later.start <= earlier.end;
+        if is_adjacent {
+            earlier.end = earlier.end.max(later.end);
+        }
+        is_adjacent
+    });
+    times
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::wire::Traffic;
+
+    use super::*;
+
+    fn coverage(periods: &[(&str, u64, Range<u64>, bool)]) -> Coverage {
+        let mut coverage = Coverage::default();
+        for (gateway, instance, time, is_last) in periods.iter().cloned() {
+            let (gateway, from_ms, until_ms) = (gateway.to_owned(), time.start, time.end);
+            coverage.add(&ReadRecords {
+                gateway,
+                instance,
+                from_ms,
+                until_ms,
+                is_last,
+                ..Default::default()
+            });
+        }
+        coverage
+    }
+
+    fn gap(time_ms: Range<u64>, cause: Cause) -> Gap {
+        Gap { time_ms, cause }
+    }
+
+    /// A second gateway hides neither the crash of the first, nor a lost object. A clean stop leaves no gap.
+    #[test]
+    fn each_gateway_has_its_own_gaps() {
+        let coverage = coverage(&[
+            ("a", 1, 10..20, false),
+            ("a", 1, 30..40, false),
+            ("a", 2, 55..60, true),
+            ("b", 3, 12..90, false),
+        ]);
+        let name = |name: &str| name.to_owned();
+        let expected = [
+            gap(0..10, Cause::NoRecords),
+            gap(20..30, Cause::Hole(name("a"))),
+            gap(40..55, Cause::End(name("a"))),
+            gap(90..100, Cause::End(name("b"))),
+        ];
+        assert_eq!(coverage.gaps(&(0..100), None), expected);
+        assert_eq!(coverage.gaps(&(56..90), None), []);
+        assert_eq!((coverage.awaited(0, 100), coverage.awaited(91, 100)), (vec![name("b")], vec![]));
+    }
+
+    /// An old gateway leaves no object at all, so only the cluster's counts show it.
+    #[test]
+    fn a_gateway_without_records_is_a_gap() {
+        let marked = |number| TrafficPeriod {
+            number,
+            traffic: Some(Traffic { is_unrecorded: true, ..Default::default() }),
+        };
+        let traffic = AuthorTraffic {
+            hours: vec![marked(5 * 24 + 2), marked(5 * 24 + 3)],
+            days: vec![marked(1), marked(5)],
+            ..Default::default()
+        };
+        let gaps = coverage(&[("a", 1, 0..9 * DAY_MS, true)]).gaps(&(0..9 * DAY_MS), Some(&traffic));
+        let hours = 5 * DAY_MS + 2 * HOUR_MS..5 * DAY_MS + 4 * HOUR_MS;
+        assert_eq!(gaps, [gap(DAY_MS..2 * DAY_MS, Cause::Unrecorded), gap(hours, Cause::Unrecorded)]);
+    }
+}
