@@ -224,6 +224,12 @@ pub const TABLE: &[Checker] = &[
         "load/gateway/",
     ),
     checker(
+        crate::load::theft::NAME,
+        "the counted reads of a key never exceed the truth, and miss only the unreported bytes of killed gateways; a limit stops them",
+        "the alarm for a theft, and its limit, rest on these counts",
+        "load/theft.rs",
+    ),
+    checker(
         durability::NAME,
         "every acknowledged object can be read byte for byte, even after all failures that its receipt tolerates",
         "the first task of a store is to keep data",

@@ -12,7 +12,7 @@
 //! * `source`: the bytes of puts, which may arrive slowly, or never.
 //! * `running`: the operations in progress, and their time limits. `workload`: the state that all clients share.
 //! * [`gateway`]: the load on an S3 gateway. [`import`]: an import from another S3 store. `portal`: members of the portal.
-//! * `greedy`: a tenant with many requests in flight, and a slow link.
+//! * `greedy`: a tenant with many requests in flight, and a slow link. `theft`: an intruder who copies objects.
 
 mod availability;
 mod choice;
@@ -27,6 +27,7 @@ mod read;
 mod running;
 mod source;
 pub(crate) mod stock;
+pub(crate) mod theft;
 mod worker;
 mod workload;
 

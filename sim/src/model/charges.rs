@@ -51,7 +51,9 @@ impl Place {
             | t::LOSSES => Self::Bucket(u32::from_be_bytes(*key.first_chunk().ok_or("a key has no bucket")?)),
             // A count of extended locks lasts for an hour, and follows an audit record that its tenant pays for.
             t::ACTIVITY if key.starts_with(&[0]) => Self::Bounded,
-            t::LEDGERS | t::DELETED | t::PURGES | t::HISTORY | t::ACTIVITY | t::AUTHORS => {
+            // Each certificate of a daemon has one row, of a bounded size.
+            t::TRAFFIC if key.starts_with(&[0]) => Self::Bounded,
+            t::LEDGERS | t::DELETED | t::PURGES | t::HISTORY | t::ACTIVITY | t::AUTHORS | t::TRAFFIC => {
                 Self::Tenant(names.next().unwrap_or_default())
             }
             t::ACCESS_KEYS => Self::Tenant(wire::AccessKey::decode(value.clone())?.tenant),

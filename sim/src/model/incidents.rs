@@ -127,8 +127,14 @@ impl Step<'_> {
         key.limit = change.limit.or(key.limit).filter(has_values);
         match change.is_suspended {
             Some(true) if key.suspended_ms == 0 => key.suspended_ms = self.state.now_ms,
-            Some(false) if key.suspended_ms > 0 => (key.suspended_ms, key.losses) = (0, Vec::new()),
+            Some(false) if key.suspended_ms > 0 => {
+                (key.suspended_ms, key.losses, key.reads) = Default::default()
+            }
             _ => {}
+        }
+        key.read_bytes_max = change.read_bytes_max.unwrap_or(key.read_bytes_max);
+        if key.read_bytes_max == 0 {
+            key.reads.clear();
         }
         self.state.keys.insert(change.id.clone(), key);
         Ok(())

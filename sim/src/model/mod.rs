@@ -83,6 +83,7 @@ mod state;
 mod step;
 mod time;
 mod traces;
+mod traffic;
 mod undo;
 mod uploads;
 

@@ -25,8 +25,8 @@ const ONLY_NODES: &str =
 const ONLY_SERVERS: &str = "witness witness-disks raft-vote raft-append raft-snapshot raft-hand-over raft-join raft-offer \
     raft-file raft-try raft-read-index recode-extents";
 const ONLY_DAEMONS: &str = "note-calls";
-/// Gateways report their load as the daemons do.
-const LOADS: &str = "report-load";
+/// Gateways report their load and the traffic as the daemons do.
+const LOADS: &str = "report-load note-traffic";
 const REPAIRS: &str =
     "write-shard read-shard list-shards node-info get-placement list-group-extents trace-extent";
 /// Backups, drills and monitoring use the certificate of a metadata server.
@@ -92,6 +92,7 @@ fn may_use_options(role: &str, call: &Call) -> bool {
     match call {
         Call::GetObject(get) if get.row.is_some() => ["reader", "operator"].contains(&role),
         Call::SetBucket(set) if set.allows_public.is_some() || set.routine.is_some() => role == "operator",
+        Call::NoteTraffic(note) => role == "gateway" || !note.entries.iter().any(super::traffic::is_of_key),
         Call::GetObjects(all) => all.gets.iter().all(|get| get.row.is_none()),
         Call::OpenPut(open) if open.is_restore && !open.for_vault => role == "operator",
         Call::OpenPut(wire::OpenPut { for_vault, .. })
@@ -170,7 +171,9 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         }
         A::Purge(purge) if !purge.tenants.is_empty() => 5,
         A::SetBucket(set) if set.routine.is_some() => 5,
-        A::SetLossRules(set) if !set.clears.is_empty() => 5,
+        A::SetLossRules(set) if !set.clears.is_empty() || !set.clears_thefts.is_empty() => 5,
+        A::SetAccessKey(set) if set.read_bytes_max.is_some() => 5,
+        A::NoteTraffic(_) => 5,
         A::ReturnVersions(_) => 5,
         A::CopyRows(copy) if !copy.removals.is_empty() => 5,
         A::MarkCopy(mark) if mark.completion.iter().any(|it| it.source_ms != 0) => 5,

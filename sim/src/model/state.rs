@@ -105,6 +105,8 @@ pub(crate) struct State {
     /// The time of each author's first change, and the puts of each hour. The model reads these only in the product's state.
     pub(crate) first_changes_ms: BTreeMap<(String, u64), u64>,
     pub(crate) puts: BTreeMap<Hour, u64>,
+    /// The number of the last report of traffic, by the holder of a certificate and its process.
+    pub(crate) reports: BTreeMap<(String, u64), u64>,
 }
 
 impl Version {
@@ -322,6 +324,12 @@ impl State {
                 set(&mut self.extensions, super::extensions::name_of(&row), row, adds);
             }
             t::ACTIVITY | t::AUTHORS | t::LOSSES => self.read_evidence(table, &key, value, adds)?,
+            t::TRAFFIC if key[0] == 0 => {
+                let holder = String::from_utf8(key[1..].to_vec())?;
+                for last in wire::Reporter::decode(value)?.processes {
+                    set(&mut self.reports, (holder.clone(), last.instance), last.sequence, adds);
+                }
+            }
             // The accounts of tenants follow the first row.
             t::TOTALS if !key.is_empty() => {}
             t::CHANGES => set(&mut self.requests, key, Message::decode(value)?, adds),

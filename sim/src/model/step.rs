@@ -190,6 +190,7 @@ impl Step<'_> {
             Action::Freeze(freeze) => self.freeze(&freeze.tenant),
             Action::Thaw(thaw) => self.thaw(&thaw.tenant),
             Action::SetLossRules(set) => self.set_loss_rules(set),
+            Action::NoteTraffic(note) => self.note_traffic(note),
             Action::BeginRestore(begin) => self.begin_restore(begin.restore.clone().unwrap_or_default()),
             Action::ContinueRestore(next) => self.continue_restore(next.task),
             Action::SignChange(sign) => self.sign(sign),

@@ -1,7 +1,8 @@
 //! The planted bugs, each with its recipe. Bugs with the same recipe share their control, the run without a bug.
 
 use super::{
-    DisabledGuard, Mechanism, Plant, attack, hardware, lifecycle, log, recode, tasks, tenants, vault, wire,
+    DisabledGuard, Mechanism, Plant, attack, hardware, lifecycle, log, recode, tasks, tenants, traffic,
+    vault, wire,
 };
 
 /// Clients work without any fault.
@@ -24,6 +25,8 @@ const SCRUB: &str = "small,metas=1,scrub=60000,hard-scrub,storm-s=1,grace-s=0,au
 const SHARED_RACKS: &str = "small,storm-only,racks=3,nodes=2,parity=1,add-node=3000,rebalance=1000";
 /// A busy S3 gateway stores small objects.
 const GATEWAY: &str = "small,storm-only,metas=1,gateway-ms=50,pause-ms=2000,size-kb=3,storm-s=25";
+/// An intruder copies objects while the leader changes.
+const THEFT: &str = "small,thief,transfer-leader=200,keys=4,size-kb=300,storm-s=10,grace-s=0";
 /// Operators drain several disks.
 const DRAINS: &str = "small,storm-only,racks=7,drain=1000,storm-s=10";
 /// A Byzantine server deletes all objects, and is removed.
@@ -212,6 +215,18 @@ pub const ALL: &[Plant] = &[
         "who deletes an older version of an object deletes the latest one",
         Mechanism::Request(wire::latest_deleted),
         GATEWAY,
+    ),
+    plant(
+        "report-counted-twice",
+        "a report of traffic counts again when it is repeated after a lost answer",
+        Mechanism::Both(traffic::repeat_is_new, traffic::answer_lost),
+        THEFT,
+    ),
+    plant(
+        "report-lost",
+        "a report of traffic is lost at a change of leader",
+        Mechanism::Reply(traffic::deposed_leader_confirms),
+        THEFT,
     ),
     plant(
         "command-id-reused",

@@ -12,6 +12,7 @@ mod log;
 mod recode;
 mod tasks;
 mod tenants;
+mod traffic;
 mod vault;
 mod wire;
 

@@ -34,6 +34,9 @@ const FAULTS_MIN: Duration = Duration::from_secs(10);
 pub(super) fn provide(plan: &mut Plan) {
     let draws = Stream::new(plan.seed).fork("needs");
     plan.focus.awaits_features = true;
+    // A cluster that begins with old versions counts no traffic.
+    plan.focus.has_thief =
+        (plan.has(FaultClass::Gateway) || plan.has(FaultClass::Ransomware)) && !plan.has(FaultClass::Upgrade);
     if plan.has(FaultClass::Recode) {
         provide_for_recoding(plan, &draws);
     }

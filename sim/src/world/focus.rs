@@ -21,6 +21,8 @@ pub struct Focus {
     pub(crate) lull: Option<Range<Duration>>,
     /// The storm pauses before its last third, while a feature has not got any work done.
     pub(crate) awaits_features: bool,
+    /// An intruder copies objects through a gateway.
+    pub(crate) has_thief: bool,
     /// The run ends with its storm.
     pub(crate) ends_with_storm: bool,
     /// A shorter time limit for healing.

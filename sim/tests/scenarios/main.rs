@@ -36,6 +36,7 @@ mod seeks;
 mod silence;
 mod single_calls;
 mod small;
+mod taken;
 mod undo;
 mod uploads;
 mod volumes;

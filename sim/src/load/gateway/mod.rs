@@ -69,7 +69,7 @@ pub(crate) fn start(cluster: &Arc<Cluster>) -> Load {
     }
     let pause_ms_max = cluster.plan.gateway_pause_ms_max;
     let draws = cluster.world.stream("gateway");
-    cluster.world.spawn("access-key", make_key(cluster.clone()));
+    cluster.world.spawn("access-key", make_key(cluster.clone(), KEY));
     let state = Arc::new(State::default());
     let host = add_host(cluster, "s3-1");
     // The cluster owns the process, so the process has only a weak reference to the cluster.
@@ -89,11 +89,11 @@ pub(super) fn add_host(cluster: &Cluster, name: &str) -> Host {
     cluster.world.add_host(name, identity)
 }
 
-/// Creates the access key as soon as the cluster allows it.
-async fn make_key(cluster: Arc<Cluster>) {
+/// Creates an access key as soon as the cluster allows it.
+pub(super) async fn make_key(cluster: Arc<Cluster>, id: &str) {
     loop {
         if let Ok(operator) = cluster.operator().await {
-            match cluster.add_access_key(&operator, KEY, TENANT).await {
+            match cluster.add_access_key(&operator, id, TENANT).await {
                 Ok(()) => return,
                 Err(KeyError::Cluster(error)) if error.code() == Some(proto::ErrorCode::AlreadyExists) => {
                     return;
@@ -107,6 +107,15 @@ async fn make_key(cluster: Arc<Cluster>) {
 
 /// Creates a gateway with the production code of `cadole-s3`.
 pub(crate) async fn connect(cluster: &Cluster, env: SimEnv) -> Option<Gateway<SimEnv>> {
+    connect_with(cluster, env, |_| ()).await
+}
+
+/// Like [`connect`]. `adjust` gets the gateway's client.
+pub(super) async fn connect_with(
+    cluster: &Cluster,
+    env: SimEnv,
+    adjust: impl FnOnce(&Client<SimEnv>),
+) -> Option<Gateway<SimEnv>> {
     let tunables = &cluster.plan.tunables;
     let mut options = Options::new(cluster.meta_addresses());
     options.timeout = tunables.timeout;
@@ -114,6 +123,7 @@ pub(crate) async fn connect(cluster: &Cluster, env: SimEnv) -> Option<Gateway<Si
     let client = Client::connect(env.clone(), options).await.ok()?;
     client.set_extent_stripes_max(tunables.extent_stripes_max);
     client.set_part_time(tunables.part_time);
+    adjust(&client);
     let settings = Settings { profile: PROFILE.parse().ok()?, public: BTreeMap::new(), limits: LIMITS };
     Some(Gateway::new(env, client, lock(&cluster.sealing).clone(), settings))
 }

@@ -114,6 +114,7 @@ pub(crate) fn command(draw: &Draw<'_>, replica: &Replica) -> Action {
             action!(ForgetNode { node: empty.map_or(node, |id| id.0), command_id })
         }
         29 => action!(NoteBackup { is_drill: draw.chance(50) }),
+        30 if draw.state.level >= 5 && draw.chance(75) => traffic(draw),
         30 => action!(NoteKeyUse {
             uses: vec![message!(KeyUse { id: draw.key_id(), time_ms: draw.past_ms() })]
         }),
@@ -125,6 +126,19 @@ pub(crate) fn command(draw: &Draw<'_>, replica: &Replica) -> Action {
         }
         _ => Action::ReportWork(report(draw, replica, group.id, disk).unwrap_or_default()),
     }
+}
+
+/// A report of a gateway, which is often a repeat. Its bytes may exceed a limit, or raise the alarm.
+fn traffic(draw: &Draw<'_>) -> Action {
+    let id = draw.key_id();
+    let tenant = draw.state.keys.get(id).map_or("lille", |key| &key.tenant);
+    let read_bytes = draw.one_of(&[0_u64, 600, 2 << 30]);
+    let traffic = message!(Traffic { reads: 1_u64, read_bytes, refusals: u64::from(draw.chance(20)) });
+    let address = draw.one_of(&["", "192.0.2.7", "2001:db8::7"]);
+    let entry =
+        message!(TrafficEntry { tenant, actor: wire::Actor::of_key(id), bucket: "files", address, traffic });
+    let sequence = draw.one_of(&[1, draw.now_ms]);
+    action!(NoteTraffic { reporter: "gateway/guests", instance: 1_u64, sequence, entries: vec![entry] })
 }
 
 /// The next step towards the end of a disk without slots.

@@ -86,6 +86,7 @@ impl Draw<'_> {
         wire::Routine {
             pruned_after_ms: self.one_of(&[0, self.period_ms(), HOUR_MS, 2 * DAY_MS]),
             alarm_percent: self.maybe(35, || self.one_of(&[0, 5, 50, 100])),
+            is_checked: false,
         }
     }
 }

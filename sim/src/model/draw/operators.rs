@@ -36,7 +36,14 @@ pub(super) fn access_key(draw: &Draw<'_>, Target { tenant, command_id, .. }: Tar
         return call!(DeleteAccessKey { id, command_id });
     }
     let limit = draw.maybe(50, || limit(draw, known.map_or(&[], |key| &key.losses), 60));
-    call!(SetAccessKey { id, command_id, limit, is_suspended: draw.maybe(70, || draw.chance(20)) })
+    let read_bytes_max = draw.maybe(30, || draw.one_of(&[0_u64, 1_000])).filter(|_| draw.state.level >= 5);
+    call!(SetAccessKey {
+        id,
+        command_id,
+        limit,
+        read_bytes_max,
+        is_suspended: draw.maybe(70, || draw.chance(20))
+    })
 }
 
 pub(super) fn new_key(draw: &Draw<'_>, id: &str, tenant: String) -> wire::AccessKey {

@@ -121,6 +121,7 @@ impl Attack {
             command_id,
             limit,
             is_suspended: Some(false),
+            read_bytes_max: None,
         };
         self.establish(set, |model| model.of_key.limit = limit).await
     }

@@ -103,6 +103,7 @@ pub const SETTINGS: &[Setting] = &[
     switch("slow-readers", "the modest tenant is timed beside reads over a slow link", |plan, _| {
         plan.focus.has_slow_readers = true;
     }),
+    switch("thief", "an intruder copies objects through a gateway", |plan, _| plan.focus.has_thief = true),
     switch("tangled", "the intruder of a drill has several keys, and others edit on top", |plan, _| {
         plan.focus.is_tangled = true;
     }),
