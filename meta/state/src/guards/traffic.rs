@@ -57,6 +57,8 @@ impl GuardLayer {
             return Ok(());
         }
 
+        // A report has the entries of several tenants, and each pays for the audit records of its own alarms.
+        tx.payer = self.payer_named(tenant);
         let mut row = self.traffic_row(tx, tenant, actor)?;
         let mut sum = wire::Traffic::default();
         for entry in entries {
