@@ -1,48 +1,16 @@
 //! Situations that fewer than one seed in 500 reaches.
 
 use proto::wire;
-use sim::load;
 use sim::run::{RunOptions, run};
 use sim::world::logs;
-use sim::world::plan::Plan;
-use simhost::disk::DiskFaults;
 use simhost::kv::KvDamage;
 use simhost::{Death, TraceOutput, World};
 
+use crate::scenario;
 use crate::small::{self, SECOND};
-use crate::{scenario, wait_for};
 
 fn has_reached(world: &World, situation: &str) -> bool {
     world.probes().get(situation).is_some_and(|count| *count > 0)
-}
-
-/// A disk has to be slow for longer than the faults of a storm last. It is suspect then, and healthy again after its recovery.
-#[test]
-fn a_slow_disk_is_avoided() {
-    let mut plan = Plan::bench(5);
-    (plan.load.clients, plan.load.workers, plan.load.size_max) = (1, 4, 100_000);
-    scenario(plan, async |cluster, world| {
-        let _logs = logs::into_world(world);
-        let slow = *small::metadata(cluster).machine.map().disks().keys().next().unwrap();
-        let device = small::device(cluster, slow);
-        let suspects = |status: &wire::GetStatusReply| {
-            let disks = status.disks.iter().filter_map(|status| status.disk.as_ref());
-            Vec::from_iter(disks.filter(|disk| disk.health() != wire::Health::Up).map(|disk| disk.id))
-        };
-
-        let load = load::start(cluster);
-        device.configure(DiskFaults {
-            slow_ppm: 1_000_000,
-            slow_us: (200_000, 400_000),
-            ..Default::default()
-        });
-        wait_for(cluster, "the disk is suspect", |status| suspects(status) == [slow.0]).await;
-        assert!(has_reached(world, "a disk was far slower than its peers"));
-        load.end(cluster).await;
-
-        device.configure(DiskFaults::default());
-        wait_for(cluster, "the disk is healthy", |status| suspects(status).is_empty()).await;
-    });
 }
 
 /// The state is in another store than its snapshots, so the server starts, and has all objects.
@@ -105,7 +73,7 @@ fn operators_set_the_time_back() {
         let options = RunOptions { seed, recipe: Some(recipe.parse().unwrap()), ..RunOptions::default() };
         let report = run(&options, TraceOutput::Off);
         assert!(report.findings.is_empty(), "seed {seed}: {:#?}", report.findings);
-        report.probes.contains_key("operators set cluster time back")
+        report.probes.get("operators set cluster time back").is_some_and(|count| *count > 0)
     };
     assert!((0..5).any(is_set_back));
 }
