@@ -6,11 +6,13 @@ import unittest
 
 HERE = pathlib.Path(__file__).parent
 REPOSITORY = HERE.parents[1]
-# These causes need the simulator, or a released cluster.
+# These causes need the simulator, S3 clients, or a released cluster.
 FOLLOWED_ELSEWHERE = {
     "DISK_SLOW": "sim/tests/scenarios/runs.rs",
     "DISK_OFTEN_SLOW": "sim/tests/scenarios/runs.rs",
     "CONTRADICTION": "sim/tests/scenarios/scrubs.rs",
+    "MASS_READ": "tests/s3/thefts.py",
+    "FOREIGN_ADDRESS": "tests/s3/thefts.py",
     "FULL_DISKS_UNDECIDED": "tests/tests/clusters/released/open.rs",
 }
 # These tests cause the problem. Its advice is an inquiry by people, and no command ends it: it stays for a day.

@@ -3,6 +3,7 @@
 import re
 import unittest
 
+from botocore.exceptions import ClientError
 from forms import HOSTILE, client
 from harness import eventually, moment, site
 from visitor import Visitor
@@ -32,6 +33,26 @@ class Town(unittest.TestCase):
         self.assertIn(HOSTILE, page.expect().text)
         self.assertNotIn("script", page.tags)
         return page
+
+
+class Theft(Town):
+    def test_an_administrator_binds_a_key_and_sees_its_misuse(self):
+        old = self.chief.new_key(description=HOSTILE)
+        self.put(client(old), [FILE], "x" * 2_000_000)
+        traffic = lambda: (page := self.chief.get("keys/traffic")) and "127.0.0.1" in page.text and page
+        self.assert_text_only(eventually("the traffic is shown", traffic)).expect(text="2 MB uploaded")
+        form = self.chief.get(f"keys/bind?id={old['key-id']}").expect().fields
+        self.assertEqual(form["networks"], "127.0.0.1")
+        at_home = client(self.chief.post("keys/bind", id=old["key-id"], days=1, networks=form["networks"]).expect().fields)
+        at_home.head_object(Bucket="files", Key=FILE)
+
+        self.chief.post("keys/bind", id=old["key-id"], days=1, networks="192.0.2.7/28").expect(400, "first address")
+        bound = self.chief.post("keys/bind", id=old["key-id"], days=1, networks="192.0.2.0/28, 2001:db8::/48").expect().fields
+        replaced = self.chief.post("keys/replace", id=bound["key-id"], days=1).expect().fields
+        with self.assertRaisesRegex(ClientError, "came from 127.0.0.1"):
+            client(replaced).list_objects_v2(Bucket="files")
+        alarm = lambda: (page := self.chief.get("")) and "may be stolen" in page.text and page
+        self.assert_text_only(eventually("the alarm is shown", alarm)).expect(text="127.0.0.1")
 
 
 class Secretary(Town):
@@ -208,8 +229,8 @@ class Attack(Town):
         self.chief.post("buckets/routine", **{**form, "percent": "0"}).expect(400, "whole number")
         self.chief.post("buckets/routine", **{**form, "pruned": "0"}).expect(400, "such as 90 days")
         self.chief.post("buckets/routine", **form).expect(303)
-        self.assertEqual(routine(), {"bucket": "files", "pruned_after_ms": 14 * 86_400_000, "alarm_percent": 50})
+        self.assertEqual(routine(), {"bucket": "files", "pruned_after_ms": 14 * 86_400_000, "alarm_percent": 50, "checked": False})
         settings = self.chief.get("buckets/settings?name=files").expect(text="files older than 14 days are deleted, alarm at 50%")
         self.assertIn("/guide/sauvegarde", settings.links)
         self.chief.post("buckets/routine", name="files", alarm="usual").expect(303)
-        self.assertEqual(routine(), {"bucket": "files", "pruned_after_ms": None, "alarm_percent": None})
+        self.assertEqual(routine(), {"bucket": "files", "pruned_after_ms": None, "alarm_percent": None, "checked": False})

@@ -163,6 +163,10 @@ class Journey:
     def look_around(self):
         self.go("Access keys", "Clés d’accès", audit="keys")
         self.go("Replace", "Remplacer", audit="replace-key")
+        self.go("Access keys", "Clés d’accès")
+        self.go("Bind to networks", "Limiter à des réseaux", audit="bind-key")
+        self.go("Access keys", "Clés d’accès")
+        self.go("See the traffic", "Voir le trafic", audit="traffic")
         self.go("Overview", "Vue d’ensemble", audit="overview")
         self.browser.fill("Export", Keys.ENTER)
         eventually("the export is saved", lambda: list(site().dir.glob(f"downloads/{self.tenant}-*.csv")))

@@ -11,7 +11,7 @@ from botocore.exceptions import ClientError
 from harness import GATEWAYS, eventually, s3, site
 from wire import MEDIA_TYPE, Person, every_call, fate, sign_in, token
 
-OF_MEMBERS = {"overview", "usage", "bucket", "buckets", "keys", "people", "history", "authors", "losses", "restores", "freeze"}
+OF_MEMBERS = {"overview", "usage", "bucket", "buckets", "keys", "people", "history", "authors", "losses", "traffic", "restores", "freeze"}
 OF_RESTORERS = {"find_files", "search_files", "versions", "preview_undelete", "undelete", "copy_version", "check"}
 
 
@@ -66,7 +66,7 @@ class Calls(unittest.TestCase):
         for name, arguments in calls.items():
             wait_for_restores(chief)
             chief.does(**{name: arguments})
-        acts = "copy-version set-routine undelete set-bucket create-bucket delete-bucket enable-versioning create-key replace-key remove-key invite remove-person export-usage freeze restore undo".split()
+        acts = "copy-version set-routine undelete set-bucket create-bucket delete-bucket enable-versioning create-key replace-key bind-key remove-key invite remove-person export-usage freeze restore undo".split()
         records = audit(chief.tenant)
         for act, record in zip(acts, records[-len(acts) :]):
             self.assertRegex(record["detail"], f'^"Camille Lefèvre" \\(subject "{chief.subject}" .*: {act}')
@@ -91,7 +91,7 @@ class Calls(unittest.TestCase):
         stranger.does(freeze={})
         self.assertEqual(stranger.tries(start_restore=calls["start_restore"]), "NOT_FOUND")
         site().clusterctl("thaw", stranger.tenant)
-        for name in ["bucket", "versions", "undelete", "set_bucket", "enable_versioning", "replace_key", "remove_key", "remove_person", "preview_restore"]:
+        for name in ["bucket", "versions", "undelete", "set_bucket", "enable_versioning", "replace_key", "bind_key", "remove_key", "remove_person", "preview_restore"]:
             self.assertEqual(stranger.tries(**{name: calls[name]}), "NOT_FOUND", name)
         for name in ["search_files", "copy_version", "check", "set_routine", "preview_undo", "start_undo"]:
             self.assertEqual(stranger.tries(**{name: calls[name]}), "NOT_FOUND", name)

@@ -9,7 +9,7 @@ import unittest
 from harness import eventually, moment, s3, site
 from visitor import SESSION, Visitor, query
 
-MEMBERS_PAGES = ["", "export", "files", "buckets", "keys", "people", "history", "emergency", "emergency/freeze", "emergency/losses"]
+MEMBERS_PAGES = ["", "export", "files", "buckets", "keys", "keys/traffic", "people", "history", "emergency", "emergency/freeze", "emergency/losses"]
 FREEZE = "emergency/freeze"
 RESTORERS_FORMS = ["files/copy", "files/versions", "files/folder"]
 
@@ -34,7 +34,7 @@ class Town:
         person = site().invite(self.name, "Invited", "member")["id"]
         restore = {**moment(), "bucket": "files", "mode": "keep"}
         self.administrators_pages = [
-            *["buckets/new", "buckets/versioning?name=files", "keys/new", f"keys/replace?id={key}", f"keys/remove?id={key}"],
+            *["buckets/new", "buckets/versioning?name=files", "keys/new", f"keys/replace?id={key}", f"keys/bind?id={key}", f"keys/remove?id={key}"],
             *["people/invite", f"people/remove?id={person}", "emergency/preview", "emergency/restore"],
             *[f"buckets/{page}?name=files" for page in ["settings", "keep", "cors", "public", "routine", "delete"]],
             *[lost, lost.replace("versions", "copy"), "files/folder?bucket=files", "files/check?bucket=files"],
@@ -55,6 +55,7 @@ class Town:
             "buckets/routine": {"name": "files", "pruned": "14", "alarm": "usual"},
             "keys/new": {"description": "second", "access": "read", "days": 1},
             "keys/replace": {"id": key, "days": 365},
+            "keys/bind": {"id": key, "days": 365, "networks": "192.0.2.0/28"},
             "keys/remove": {"id": key},
             "people/invite": {"name": "Second", "role": "administrator"},
             "people/remove": {"id": person},
@@ -146,7 +147,7 @@ class Refused(unittest.TestCase):
         neighbour, before = Visitor.invited(site().new_tenant(), "administrator"), self.town.state()
         for path in self.town.pages:
             self.assertNotIn(self.town.key, neighbour.get(path).text)
-        for path in ["buckets/versioning", "keys/replace", "keys/remove", "people/remove"]:
+        for path in ["buckets/versioning", "keys/replace", "keys/bind", "keys/remove", "people/remove"]:
             neighbour.post(path, **self.town.forms[path]).expect(404)
         self.assertEqual(self.town.state(), before)
         for neighbour.tenant in [self.town.name, "no-such-town"]:

@@ -54,11 +54,11 @@ def deletions(log, bucket):
 
 
 def alarms():
-    """The lines of `clusterctl health` about mass deletions."""
+    """The lines of `clusterctl health` about mass deletions and thefts."""
     health = subprocess.run(["clusterctl", "health"], check=False, text=True, capture_output=True)
     # The status 4 reports a problem, which need not be an alarm.
     assert health.returncode in [0, 4], health.stderr
-    return [line for line in health.stdout.splitlines() if "MASS_DELETION" in line]
+    return [line for line in health.stdout.splitlines() if any(code in line for code in ["MASS_DELETION", "MASS_READ", "FOREIGN_ADDRESS"])]
 
 
 def live(application):

@@ -138,6 +138,16 @@ class Completion(Case):
         self.assertNotIn("Uploads", s3.list_multipart_uploads(Bucket=UNFINISHED["Bucket"]))
 
 
+class Bound(Case):
+    """The key is bound to this machine's address."""
+
+    def test_only_the_current_gateway_accepts_the_key(self):
+        released, current = GATEWAYS
+        self.assertTrue(current.list_buckets()["Buckets"])
+        with self.assertRaises(ClientError):
+            released.list_buckets()
+
+
 class Exchange(Case):
     """Each gateway writes, and the other one reads. A single gateway has both roles."""
 

@@ -14,6 +14,7 @@ import types
 import unittest
 from time import sleep
 
+from botocore.exceptions import ClientError
 from botocore.handlers import disable_signing
 
 from sites import FAILED, NEEDS_APPROVAL, UNREADABLE, Site, TwoSites, create_network, eventually
@@ -170,6 +171,11 @@ class Customer:
     def has_alarm(self):
         return any("MASS_DELETION" in line and self.name in line for line in self.site.ctl("health", None).splitlines())
 
+    def bind_key(self):
+        """Makes a key that works only from elsewhere, and has a limit on reads."""
+        self.bound = self.site.new_key(f"--tenant {self.name} --from 203.0.113.0/24")
+        self.ctl(f"s3 key limit {self.bound[0]} --read-bytes 7GB")
+
     def recode(self, extents, **options):
         self.site.recode(f"--tenant {self.name} --bucket share", extents, **options)
 
@@ -211,6 +217,13 @@ class Way(unittest.TestCase):
         self.assertFalse(customer.is_frozen())
         other.delete_object(**SHARE, Key="b")
         self.assertEqual((customer.is_frozen(), customer.has_alarm()), (True, True))
+
+    def assert_key_is_bound(self, customer):
+        self.assertRegex(customer.ctl(f"s3 key limit {customer.bound[0]}"), "may read 7 ?GB")
+        with self.assertRaisesRegex(ClientError, "bound to other networks"):
+            Tenant(customer.site, customer.bound).s3.list_buckets()
+        # Other tests of the class may expect a healthy cluster.
+        eventually("the alarm is closed", lambda: customer.site.json(f"tenant incident {customer.name} --close")["closed"])
 
     def assert_default_retention(self, customer, key):
         lock = customer.lock(key)
@@ -305,6 +318,15 @@ class Undelete(Way):
         customer.ctl(f"undelete share/ --as-of {before} --yes")
         self.assertEqual([customer.read(key) for key in KEYS], [OLD] * 3)
         self.assert_no_losses(customer)
+
+    def test_thefts(self):
+        customer = Customer(self.main, "thefts")
+        customer.put("a")
+        customer.delete("a")
+        customer.bind_key()
+        customer.ctl("undelete share/a --yes")
+        self.assertEqual(customer.read("a"), OLD)
+        self.assert_key_is_bound(customer)
 
     def test_quotas(self):
         customer = Customer(self.main, "quotas")
@@ -464,6 +486,16 @@ class Restore(Way):
         self.restore(customer, before, "--remove-newer")
         self.assertEqual([customer.read(key) for key in customer.keys()], [OLD] * 3)
         self.assert_no_losses(customer)
+
+    def test_thefts(self):
+        customer = Customer(self.main, "thefts")
+        customer.put("a")
+        before = moment()
+        customer.delete("a")
+        customer.bind_key()
+        self.restore(customer, before)
+        self.assertEqual(customer.read("a"), OLD)
+        self.assert_key_is_bound(customer)
 
     def test_quotas(self):
         customer = Customer(self.main, "quotas")
@@ -625,6 +657,16 @@ class VaultRestore(FromVault):
         customer.ctl("tenant limit TENANT --deleted-versions 1")
         self.assertIn("3 present objects", self.restore(customer, "--replace-equal"))
         self.assert_no_losses(customer)
+
+    def test_thefts(self):
+        customer = Customer(self.main, "thefts")
+        customer.put("a")
+        self.second.pull()
+        customer.delete("a")
+        customer.bind_key()
+        self.restore(customer)
+        self.assertEqual(customer.read("a"), OLD)
+        self.assert_key_is_bound(customer)
 
     def test_quotas(self):
         customer = Customer(self.main, "quotas")
@@ -800,6 +842,16 @@ class ExactRestore(FromVault):
         self.assertEqual([customer.read(key) for key in KEYS], [OLD] * 3)
         self.assert_no_losses(customer)
 
+    def test_thefts(self):
+        customer = Customer(self.main, "thefts")
+        customer.put("a")
+        self.second.pull()
+        customer.delete("a")
+        customer.bind_key()
+        self.restore(customer)
+        self.assertEqual(customer.read("a"), OLD)
+        self.assert_key_is_bound(customer)
+
     def test_quotas(self):
         customer = Customer(self.main, "quotas")
         customer.put_all()
@@ -968,6 +1020,19 @@ class TakeOver(SharedDisaster):
         self.assertRegex(customer.ctl("tenant alarm TENANT"), "37 ?%")
         self.assertEqual(error_of(Tenant(self.second, suspended).s3.list_buckets), "AccessDenied")
         self.assert_no_losses(customer)
+
+    @in_stages
+    def test_thefts(self):
+        customer = Customer(self.main, "thefts")
+        customer.put("a", os.urandom(2 << 20))
+        customer.read("a")
+        yield
+        customer.bind_key()
+        eventually("the read is counted", lambda: self.main.json("usage --traffic thefts")[0]["days"])
+        yield
+        customer.move_to(self.second)
+        self.assertEqual(self.second.json("usage --traffic thefts")[0]["days"], [])
+        self.assert_key_is_bound(customer)
 
     @in_stages
     def test_quotas(self):
@@ -1159,6 +1224,17 @@ class Salvage(SharedDisaster):
             self.main.ctl(f"--tenant mistyped salvage {flags}", NOT_FOUND)
 
     @in_stages
+    def test_thefts(self):
+        customer = Customer(self.main, "thefts")
+        customer.bind_key()
+        yield
+        later = self.main.new_key("--tenant thefts --from 203.0.113.0/24")
+        customer.ctl(f"s3 key limit {customer.bound[0]} --read-bytes 1GB")
+        yield
+        self.assertEqual(error_of(Tenant(self.main, later).s3.list_buckets), "InvalidAccessKeyId")
+        self.assert_key_is_bound(customer)
+
+    @in_stages
     def test_quotas(self):
         customer = Customer(self.main, "quotas")
         customer.ctl("tenant quota TENANT --objects 1")
@@ -1335,6 +1411,14 @@ class Import(Way):
         # For the operator who has imported them, these young objects would pass for scratch objects.
         self.main.ctl("--tenant limits import s3 limits-source.toml share --delete --yes", user="bob")
         self.assertEqual((customer.is_frozen(), customer.has_alarm()), (True, True))
+
+    def test_thefts(self):
+        self.source("thefts").put("a")
+        customer = Customer(self.main, "thefts")
+        customer.bind_key()
+        self.copy(customer)
+        self.assertEqual(customer.read("a"), OLD)
+        self.assert_key_is_bound(customer)
 
     def test_quotas(self):
         self.source("quotas").put_all()

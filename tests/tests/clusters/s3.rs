@@ -139,6 +139,12 @@ async fn an_intruder_is_undone_by_the_advice() {
     unit_tests(&S3::start().await, &["intruders"]);
 }
 
+/// A copy of a bucket through two gateways raises the alarm, ends at a limit, and is listed. A bound key works only from its networks.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_theft_is_noticed_bounded_and_listed() {
+    unit_tests(&S3::start().await, &["thefts"]);
+}
+
 /// With their recipes, five programs prune in one tenant without an alarm, and an attack beside them is named at once.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "nightly: it runs pgBackRest, Litestream, the Docker registry, Delta Lake and restic for minutes"]

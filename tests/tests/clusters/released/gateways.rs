@@ -58,6 +58,19 @@ impl Gateways {
         program::run(&mut self.python("released.Exchange")).ok();
     }
 
+    /// The released gateway knows no networks, so it has to refuse a key that is bound to some.
+    pub(super) fn refuse_bound_keys(&self, cluster: &TestCluster) {
+        let added = cluster.run("--json s3 key add --from 127.0.0.1");
+        if added.code != Some(0) {
+            return added.failed_with(&["a sealing key of 0.2 cannot seal networks"]);
+        }
+        let key = added.json();
+        let mut python = self.python("released.Bound");
+        python.env("AWS_ACCESS_KEY_ID", key["id"].as_str().expect("an id"));
+        python.env("AWS_SECRET_ACCESS_KEY", key["secret"].as_str().expect("a secret"));
+        program::run(&mut python).ok();
+    }
+
     /// Debian's Python with these tests, isolated from the settings of the machine.
     fn python(&self, tests: &str) -> Command {
         let mut python = Command::new("/usr/bin/python3");

@@ -114,6 +114,9 @@ async fn upgrade(release: &str, route: Route) {
     let Rolling { cluster, operator, load, .. } = rolling;
     let ledger = load.finish(&format!("upgraded from {release}")).await;
     use_gateways();
+    if let Some((gateways, _)) = &s3 {
+        gateways.refuse_bound_keys(&cluster);
+    }
     let bucket = cluster.bucket().await;
     ledger.check(&bucket, "after the upgrade").await;
     delete_all(&bucket, &ledger).await;
