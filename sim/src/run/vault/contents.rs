@@ -73,7 +73,7 @@ pub(super) fn own(kv: &impl KvRead) -> Contents {
         tenants.insert(id, name);
     }
     for (_, key) in all::<wire::AccessKey>(kv, t::ACCESS_KEYS) {
-        let key = wire::AccessKey { losses: Vec::new(), last_use: None, ..key };
+        let key = wire::AccessKey { losses: Vec::new(), reads: Vec::new(), last_use: None, ..key };
         contents.entry(Collection::new(&key.tenant, "")).or_default().extend([record(&key.id, &key)]);
     }
     for (key, author) in all::<wire::Author>(kv, t::AUTHORS) {
