@@ -348,10 +348,6 @@ pub const ONLY_IN_TESTS: &[(&str, &str)] = &[
     ("a recovery undid an attack", DISASTERS),
     ("versions returned with their ids", DISASTERS),
     ("versions were repaired in place", DISASTERS),
-    (
-        "a disk was far slower than its peers",
-        "sim/tests/scenarios/runs.rs::relapses_of_a_slow_disk_are_remembered",
-    ),
     ("a snapshot was dropped", "sim/tests/scenarios/rare.rs::a_damaged_snapshot_is_dropped"),
     ("a node was told to register again", "sim/tests/scenarios/rare.rs::a_node_follows_its_dead_successor"),
     ("operators set cluster time back", "sim/tests/scenarios/rare.rs::operators_set_the_time_back"),
