@@ -3,8 +3,9 @@
 //! Each record names the record before it. Where no record follows, the log has ended or is damaged. The log is
 //! damaged if a later record says that the missing ones were durable when it was written.
 //!
-//! No later record says that the last records of the log are durable. The first of them that is not whole is the end
-//! of the log: neither this record nor any record after it was acknowledged.
+//! No later record says that the last records of the log are durable, but the header of their segment does once the log
+//! has been idle. Among the records that neither confirms, the first one that is not whole is the end of the log: neither
+//! this record nor any record after it was acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,7 +71,7 @@ pub(super) async fn replay<D: Disk, K: Kv>(
         let Some(file) = parts.open_if_there(segment).await? else { return Ok(None) };
         match read_header(&file, &parts.identity, segment).await? {
             Ok(header) if header.incarnation != incarnation => return Ok(None),
-            Ok(_) => {}
+            Ok(header) => replay.confirm(header.durable_to).await?,
             // The file may belong to another disk: a rebuild checks its records.
             Err(RecordProblem::Foreign(_)) => return Ok(None),
             Err(problem) => {
@@ -156,6 +157,13 @@ impl<D: Disk, K: Kv> Replay<'_, '_, D, K> {
         let mut scan = Scan::new(file, parts.identity, at, parts.segment_bytes, Priority::Client);
         // The first record of that segment may be damaged, too.
         Ok(self.after_gap(&mut scan, PAGE).await?.map(|_| (segment, header.incarnation, PAGE)))
+    }
+
+    /// Notes that a header confirms the records up to this sequence. The index may have lost them in a power failure.
+    async fn confirm(&mut self, durable_to: u64) -> Result<(), RecoveryError> {
+        self.durable_to = self.durable_to.max(durable_to);
+        self.newest = self.newest.max(durable_to);
+        self.apply_durable().await
     }
 
     /// Takes all durable records into the index, whether or not records before them are missing.

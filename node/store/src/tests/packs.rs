@@ -133,12 +133,19 @@ fn a_torn_pack_is_cut_off() {
     with(&disk, &kv(), async |store| assert_eq!(missing(&store, 0..6, BYTES).await, [3, 4, 5]));
 }
 
-/// Once the end of an idle log is confirmed, damage in its last batch costs only the damaged shard, also without an index.
+/// Once the end of an idle log is confirmed, damage in its last batch costs only the damaged shard. That holds without an index, and
+/// with one that has lost that batch in a power failure.
 #[test]
 fn damage_at_a_confirmed_end_costs_no_other_shard() {
     for level in [Level::FIRST, Level::PACKS] {
         let disk = disk();
-        let damaged = with(&disk, &kv(), async |store| {
+        let index = kv();
+        with(&disk, &index, async |store| {
+            store.raise_format(level).await.unwrap();
+            put_at_once(&store, 3..6, BYTES).await;
+        });
+        let older_index = index.copy();
+        let damaged = with(&disk, &index, async |store| {
             store.raise_format(level).await.unwrap();
             put_at_once(&store, 0..3, BYTES).await;
             store.confirm_end();
@@ -146,6 +153,9 @@ fn damage_at_a_confirmed_end_costs_no_other_shard() {
             store.place(numbered(1)).unwrap().unwrap()
         });
         disk.flip(damaged.file.as_str(), usize::try_from(damaged.shard.end - 1).unwrap());
-        with(&disk, &kv(), async |store| assert_eq!(missing(&store, 0..3, BYTES).await, [1], "{level}"));
+        for (name, index) in [("no index", kv()), ("older index", older_index)] {
+            let lost = with(&disk.copy(), &index, async |store| missing(&store, 0..6, BYTES).await);
+            assert_eq!(lost, [1], "{level}, {name}");
+        }
     }
 }
