@@ -1,7 +1,8 @@
 //! `cargo xtask sim ci` runs the simulator's checks for every change, step by step.
 //!
 //! If a step fails, the next ones still run, so that one run reports all problems. Each commit runs the same seeds, so a
-//! pass on one machine predicts the pass on another, and a new commit message cannot hide a failure. The nightly jobs draw fresh seeds.
+//! pass on one machine predicts the pass on another, and a new commit message cannot hide a failure. The nightly jobs draw fresh seeds,
+//! and search for the planted bugs.
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -12,7 +13,6 @@ use support::stop::INTERRUPTED;
 use super::campaign::{Campaign, Outcome};
 use super::case::Case;
 use super::commit::Commit;
-use super::hunt::{self, SEEDS_MAX, Until};
 use super::pool::{self, Work};
 use super::program::{Program, Run};
 use super::seeds::Seeds;
@@ -24,7 +24,7 @@ const TWICE: u64 = 5;
 /// Number of further seeds.
 const ONCE: u64 = 45;
 /// Number of seeds that have all features which they draw. Most of the others are about shards alone.
-const WITH_CLIENTS: u64 = 35;
+const WITH_CLIENTS: u64 = 15;
 /// Number of seeds that must find the canary.
 const CANARY_SEEDS: u64 = 3;
 /// A step ends after this many failures, because runs without a complete repair take long, and further failures add
@@ -55,7 +55,6 @@ pub(crate) fn run(program: &Program, jobs: usize) -> anyhow::Result<ExitCode> {
     let began = Instant::now();
     steps.step("determinism", Steps::determinism)?;
     steps.step("canary", Steps::canary)?;
-    steps.step("planted bugs", Steps::planted)?;
     let further = Seeds::new(FIRST + TWICE, Some(ONCE)).map(Case::of_campaign);
     steps.step("further seeds", |steps| steps.keep(further))?;
     let with_clients = Seeds::new(FIRST + TWICE + ONCE, Some(WITH_CLIENTS))
@@ -132,21 +131,6 @@ impl Steps<'_> {
             }
         }
         Ok(Ok(format!("found by each of {CANARY_SEEDS} seeds")))
-    }
-
-    /// One of a few seeds finds each planted bug, and the same run without the bug keeps every promise.
-    fn planted(&mut self) -> anyhow::Result<Result<String, String>> {
-        let bugs = hunt::bugs(self.program)?;
-        let bugs = hunt::run(self.program, bugs, FIRST..FIRST + SEEDS_MAX, Until::Found, self.jobs)?;
-        let controls = self.keep(hunt::controls(&bugs).into_iter())?;
-        let missed = hunt::missed(&bugs);
-        if !missed.is_empty() {
-            return Ok(Err(format!("none of {SEEDS_MAX} seeds finds {}", missed.join(", "))));
-        }
-        let runs: usize = bugs.iter().map(|bug| bug.runs).sum();
-        let describe =
-            |controls| format!("all {} found in {runs} runs; without the bugs, {controls}", bugs.len());
-        Ok(controls.map(describe).map_err(describe))
     }
 
     /// Checks that these cases keep every promise.

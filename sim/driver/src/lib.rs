@@ -41,6 +41,7 @@ use campaign::Campaign;
 use case::Case;
 use commit::Commit;
 use hunt::Until;
+pub use plants::PLANT_PARTS;
 use program::Program;
 use seeds::{SeedRange, Seeds};
 
@@ -86,7 +87,7 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Runs the checks for every change: determinism, the canary, the planted bugs, and 80 fixed seeds.
+    /// Runs the checks for every change: determinism, the canary, and fixed seeds.
     Ci,
     /// Fails if these campaigns together have never reached a rare situation, or if a feature was idle in over a tenth of its seeds.
     Coverage {
@@ -179,6 +180,9 @@ struct Plants {
     /// --seeds, runs all these seeds with each bug, and prints how many find it.
     #[arg(long, conflicts_with = "minutes")]
     plants: bool,
+    /// Takes only one of four parts of the planted bugs. Each part fits into a nightly job.
+    #[arg(long, requires = "plants", conflicts_with = "plant", value_parser = clap::value_parser!(u32).range(1..=i64::from(PLANT_PARTS)))]
+    part: Option<u32>,
 }
 
 /// Options for running the simulator.
@@ -275,7 +279,10 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 
 fn find_plants(arguments: &Arguments, program: &Program, jobs: usize) -> anyhow::Result<ExitCode> {
     let change = &arguments.change;
-    let bugs = plants::select(program, change.plant.as_deref(), change.recipe.as_deref())?;
+    let mut bugs = plants::select(program, change.plant.as_deref(), change.recipe.as_deref())?;
+    if let Some(part) = arguments.plants.part {
+        bugs = plants::part(bugs, part);
+    }
     let (first, count) = arguments.selection.first_and_count(&Commit::current())?;
     let until = if count.is_some() { Until::LastSeed } else { Until::Found };
     let seeds = first..first.saturating_add(count.unwrap_or(hunt::SEEDS_MAX));

@@ -14,6 +14,16 @@ use super::commit::Commit;
 use super::hunt::{self, Bug, Until};
 use super::program::Program;
 
+/// The number of nightly jobs that share the planted bugs.
+pub const PLANT_PARTS: u32 = 4;
+
+/// The bugs of the part with this number, from 1 on. Bugs with one recipe are mostly in one part, since they share their controls.
+pub(crate) fn part(mut bugs: Vec<Bug>, number: u32) -> Vec<Bug> {
+    bugs.sort_by(|one, other| one.recipe.cmp(&other.recipe));
+    let size = bugs.len().div_ceil(PLANT_PARTS as usize);
+    bugs.into_iter().skip(size * (number as usize - 1)).take(size).collect()
+}
+
 /// All planted bugs, or the one named `only`. A `recipe` replaces their own.
 ///
 /// # Errors
@@ -86,4 +96,26 @@ fn table(bugs: &[Bug]) -> Table {
         ]);
     }
     table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each bug is in exactly one part.
+    #[test]
+    fn the_parts_have_all_bugs() {
+        for count in [1, 4, 95] {
+            let bug = |number: u32| Bug {
+                name: number.to_string(),
+                recipe: (number % 7).to_string(),
+                ..Bug::default()
+            };
+            let bugs = Vec::from_iter((0..count).map(bug));
+            let parts = (1..=PLANT_PARTS).flat_map(|number| part(bugs.clone(), number));
+            let mut numbers = Vec::from_iter(parts.map(|bug| bug.name.parse::<u32>().expect("a number")));
+            numbers.sort_unstable();
+            assert_eq!(numbers, Vec::from_iter(0..count));
+        }
+    }
 }

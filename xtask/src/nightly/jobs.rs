@@ -118,7 +118,11 @@ fn listed() -> anyhow::Result<Vec<Job>> {
         jobs.push(Job::without_seed(format!("{program}-compiles-alone"), move || check_alone(program)));
     }
     jobs.push(Job::without_seed("packages", || deb::lint(&deb::build(run::Profile::Packaged)?)));
-    jobs.push(Job::new("simulator-plants", |seed| simulator(&["--plants", "--seed", seed])));
+    for (part, name) in (1_u32..).zip(numbered("simulator-plants", simdriver::PLANT_PARTS)) {
+        jobs.push(Job::new(name, move |seed| {
+            simulator(&["--plants", "--part", &part.to_string(), "--seed", seed])
+        }));
+    }
     jobs.push(Job::new("journeys", |seed| {
         let mut journeys = Command::new(run::build(run::Profile::Dev, &["cadole-sim"])?.join("cadole-sim"));
         journeys.args(["journeys", "--count", "2000", "--seed", seed]);
