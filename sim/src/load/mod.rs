@@ -87,7 +87,8 @@ impl Load {
         for text in too_long {
             cluster.findings.report(&workload.world, Kind::Liveness, OPERATIONS_END, text);
         }
-        for client in cluster.clients() {
+        // A killed gateway may lose counts, and that excuse would hide every report that the cluster has lost.
+        for client in cluster.clients().iter().filter(|client| client.host().name() != theft::HOST) {
             client.want(false);
             client.kill(Death::Process, Duration::ZERO);
         }

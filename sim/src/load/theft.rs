@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use env::{Clock, Env, Spawn};
+use env::{Clock, Env, Spawn, Task};
 use proto::{Level, wire};
 use s3::Gateway;
 use s3::get::GetRequest;
@@ -23,6 +23,8 @@ use crate::world::verdict::{Checked, Kind};
 
 /// The name of this checker in [`crate::checkers::TABLE`].
 pub(crate) const NAME: &str = "traffic";
+/// The machine of the gateway.
+pub(super) const HOST: &str = "s3-thief";
 const KEY: &str = "CADOLETHIEF";
 const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 66));
 /// The bytes that the gateway may send before they are counted. Objects are small here, and so is this number.
@@ -63,14 +65,15 @@ pub(crate) fn start(cluster: &Arc<Cluster>) -> Option<Arc<Thief>> {
     let draws = cluster.world.stream("thief");
     let uncounted_bytes_max = draws.between(UNCOUNTED_BYTES.0, UNCOUNTED_BYTES.1);
     let limit = draws.chance(LIMIT_PPM).then(|| draws.between(1, 3 * uncounted_bytes_max));
-    let host = gateway::add_host(cluster, "s3-thief");
+    let host = gateway::add_host(cluster, HOST);
     let (has_key, is_over, sent) = Default::default();
     let thief =
         Arc::new(Thief { host: host.clone(), draws, uncounted_bytes_max, limit, has_key, is_over, sent });
     cluster.world.spawn("stolen-key", thief.clone().get_key(cluster.clone()));
 
     // The cluster owns the process, so the process has only a weak reference to the cluster.
-    let (weak, shared) = (Arc::downgrade(cluster), thief.clone());
+    let weak = Arc::downgrade(cluster);
+    let shared = thief.clone();
     cluster.add_client(Process::supervise(host, Level::NEWEST, move |env, _| {
         if let Some(cluster) = weak.upgrade() {
             env.spawn().spawn("thief", shared.clone().steal(cluster, env.clone()));
@@ -113,7 +116,7 @@ impl Thief {
                 None => env.clock().sleep(SECOND).await,
             }
         };
-        let _reports = gateway::start_reports(&cluster, &gateway);
+        let reports = gateway::start_reports(&cluster, &gateway);
         while !self.is_over() {
             env.clock().sleep(Duration::from_millis(self.draws.below(PAUSE_MS_MAX))).await;
             if self.has_key.load(Ordering::Relaxed) {
@@ -121,6 +124,12 @@ impl Thief {
                 // Other checkers judge the errors of gets.
                 let _ = self.copy(&gateway, key.name.as_str(), life).await;
             }
+        }
+        // The last few bytes would wait for a minute otherwise.
+        reports.abort();
+        loop {
+            gateway.report_last_key_uses().await;
+            env.clock().sleep(SECOND).await;
         }
     }
 
@@ -148,8 +157,9 @@ impl Thief {
         {
             cluster.findings.report(&cluster.world, Kind::Correctness, NAME, error.to_string());
         }
-        if self.host.is_alive() {
-            self.host.kill(simhost::Death::Process);
+        for client in cluster.clients().iter().filter(|client| client.host().name() == HOST) {
+            client.want(false);
+            client.kill(simhost::Death::Process, Duration::ZERO);
         }
     }
 
@@ -162,7 +172,9 @@ impl Thief {
         let own = traffic.authors.iter().find(|author| author.actor().access_key == KEY);
         let counted = own.map_or(0, |own| wire::Traffic::since(&own.days, 0).read_bytes);
 
-        let (mut sent, mut uncounted_max, mut lost_max) = (0, 0, 0);
+        let mut sent = 0;
+        let mut uncounted_max = 0;
+        let mut lost_max = 0;
         for (life, of_life) in lock(&self.sent).iter() {
             let uncounted = of_life.bytes.min(self.uncounted_bytes_max.max(of_life.piece_bytes_max));
             sent += of_life.bytes;

@@ -350,6 +350,11 @@ pub const ONLY_IN_TESTS: &[(&str, &str)] = &[
     ("versions were repaired in place", DISASTERS),
     ("a snapshot was dropped", "sim/tests/scenarios/rare.rs::a_damaged_snapshot_is_dropped"),
     ("a node was told to register again", "sim/tests/scenarios/rare.rs::a_node_follows_its_dead_successor"),
+    ("a put failed: nothing moved", "sim/tests/scenarios/rare.rs::transfers_that_stand_still_end_in_time"),
+    (
+        "a get failed: a stripe did not come in time",
+        "sim/tests/scenarios/rare.rs::transfers_that_stand_still_end_in_time",
+    ),
     ("operators set cluster time back", "sim/tests/scenarios/rare.rs::operators_set_the_time_back"),
 ];
 

@@ -1,6 +1,9 @@
 //! Situations that fewer than one seed in 500 reaches.
 
+use bytes::Bytes;
+use client::{GetOptions, PutOptions, Source, SourceError};
 use proto::wire;
+use sim::history::outcome;
 use sim::run::{RunOptions, run};
 use sim::world::logs;
 use simhost::kv::KvDamage;
@@ -61,6 +64,40 @@ fn a_node_follows_its_dead_successor() {
 
         assert!(has_reached(world, "a node was told to register again"));
         assert_eq!(known().address, before.address);
+        assert!(small::is_readable(cluster, "a", 1).await);
+    });
+}
+
+/// A source that never gives a byte.
+struct Stuck;
+
+impl Source for Stuck {
+    async fn read(&mut self, _: usize) -> Result<Option<Bytes>, SourceError> {
+        std::future::pending().await
+    }
+}
+
+/// A put whose source hangs, and a get whose nodes hang, fail at their time limits. The put leaves the old object.
+#[test]
+fn transfers_that_stand_still_end_in_time() {
+    scenario(small::plan(3), async |cluster, world| {
+        small::put(cluster, "a", 1).await;
+        let bucket = small::bucket(cluster).await;
+        let key = "a".parse().unwrap();
+        let timeout = Some(SECOND / 2);
+        let began = world.now();
+
+        let error = bucket.put(&key, Stuck, PutOptions { timeout, ..Default::default() }).await.unwrap_err();
+        assert_eq!(outcome::of_put(&error).probe, "a put failed: nothing moved");
+
+        cluster.nodes().iter().for_each(|node| node.process.host().pause());
+        let get = async { bucket.get(&key, GetOptions { timeout, range: None }).await?.next().await };
+        let error = get.await.unwrap_err();
+        assert_eq!(outcome::of_get(&error).probe, "a get failed: a stripe did not come in time", "{error}");
+        assert!(world.now() - began < 3 * SECOND, "{:?}", world.now() - began);
+
+        cluster.nodes().iter().for_each(|node| node.process.host().resume());
+        world.sleep(10 * SECOND).await;
         assert!(small::is_readable(cluster, "a", 1).await);
     });
 }
