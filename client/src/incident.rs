@@ -5,6 +5,9 @@ use proto::{TenantName, wire};
 
 use crate::{Admin, Error};
 
+/// A lying server must not keep the caller asking. These pages have room for 100,000 access keys of one tenant.
+const TRAFFIC_PAGES_MAX: usize = 800;
+
 impl<E: Env> Admin<E> {
     /// Freezes a tenant, or all tenants: their writes are refused, and none of their versions expires or is purged.
     ///
@@ -66,12 +69,15 @@ impl<E: Env> Admin<E> {
     pub async fn traffic(&self, tenant: &TenantName) -> Result<wire::GetTrafficReply, Error> {
         let page = |after| wire::GetTraffic { tenant: tenant.to_string(), after, only_days: false };
         let mut all = self.session.ask(page(0)).await?;
-        while all.next != 0 {
+        for _ in 0..TRAFFIC_PAGES_MAX {
+            if all.next == 0 {
+                return Ok(all);
+            }
             let further = self.session.ask(page(all.next)).await?;
             all.authors.extend(further.authors);
             all.next = further.next;
         }
-        Ok(all)
+        Err(Error::odd_reply("get-traffic"))
     }
 
     /// Returns all pages of a tenant's activity and events since a time, as one reply. The events are in the order of time.

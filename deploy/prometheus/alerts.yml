@@ -596,6 +596,15 @@ groups:
           summary: "{{ $labels.place }}: A gateway, through which programs reach their files, does not answer."
           command: "systemctl status cadole-s3"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#gateway_silent"
+      - alert: CadoleGatewayOld
+        expr: "max by (code, id, place) (cadole_problem{code=\"GATEWAY_OLD\"})"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: A gateway has not been upgraded, so a theft of files through it would not be noticed."
+          command: "systemctl restart cadole-s3"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#gateway_old"
       - alert: CadoleSealingKeyMissing
         expr: "max by (code, id, place) (cadole_problem{code=\"SEALING_KEY_MISSING\"})"
         for: 1m

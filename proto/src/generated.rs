@@ -32,7 +32,7 @@ pub struct Routine {
     /// Replaces the tenant's threshold; 0 for no alarm.
     #[prost(uint32, optional, tag = "2")]
     pub alarm_percent: ::core::option::Option<u32>,
-    /// Its program reads the whole bucket now and then, to check it.
+    /// The bucket's program reads all objects now and then, to check them.
     #[prost(bool, tag = "3")]
     pub is_checked: bool,
 }
@@ -134,10 +134,10 @@ pub struct MassDeletion {
 pub struct Theft {
     #[prost(message, optional, tag = "1")]
     pub actor: ::core::option::Option<Actor>,
-    /// That of the access key.
+    /// The description of the access key.
     #[prost(string, tag = "2")]
     pub description: ::prost::alloc::string::String,
-    /// The time from which the reads seem to belong to it.
+    /// The time at which the unusual reads seem to have begun.
     #[prost(uint64, tag = "3")]
     pub began_ms: u64,
     /// The author's reads of the 24 hours before the alarm, and all since. `versions` is the number of gets.
@@ -4688,6 +4688,9 @@ pub struct GatewayStatus {
     pub name: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub heard_ms_ago: u64,
+    /// The cluster counts traffic, and a process with this certificate runs a version that does not.
+    #[prost(bool, tag = "3")]
+    pub is_too_old: bool,
 }
 /// Thresholds, in percent of a disk's capacity.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6914,12 +6917,12 @@ pub struct WatchedReads {
     /// The part of them that came from new addresses.
     #[prost(message, repeated, tag = "3")]
     pub new_hours: ::prost::alloc::vec::Vec<LossHour>,
-    /// The largest share of the bucket's bytes that was read in 24 hours during the open alarm.
-    #[prost(uint32, tag = "4")]
-    pub peak_percent: u32,
-    /// The share up to which an operator has accepted reads, by closing a false alarm.
-    #[prost(uint32, tag = "5")]
-    pub accepted_percent: u32,
+    /// The most bytes that were read in 24 hours during the open alarm.
+    #[prost(uint64, tag = "4")]
+    pub peak_bytes: u64,
+    /// The bytes of 24 hours that an operator has accepted, by closing a false alarm. A share would grow with the bucket.
+    #[prost(uint64, tag = "5")]
+    pub accepted_bytes: u64,
 }
 /// Returns the traffic of a tenant.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

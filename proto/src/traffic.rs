@@ -42,6 +42,15 @@ impl Actor {
     pub fn is_credential(&self) -> bool {
         !self.access_key.is_empty() || !self.serial.is_empty()
     }
+
+    /// The command that lists the objects which this actor has read. Only gateways keep records, so a certificate has none.
+    pub fn list_command(&self, tenant: &str, since_ms: u64) -> Option<String> {
+        if self.access_key.is_empty() {
+            return None;
+        }
+        let since = Timestamp::from_millis(since_ms);
+        Some(format!("clusterctl tenant taken {tenant} --by {} --since {since}", self.word()))
+    }
 }
 
 impl Traffic {
@@ -70,7 +79,29 @@ impl Traffic {
     }
 }
 
+/// What an address says about the credential that was used from it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AddressState {
+    /// The credential's own programs seem to have it.
+    Usual,
+    /// It [is new](ClientAddress::is_new), and may be that of a thief.
+    New,
+    /// It lies outside the networks of the access key.
+    Refused,
+}
+
 impl ClientAddress {
+    /// The state at cluster time `now_ms`.
+    pub fn state(&self, now_ms: u64) -> AddressState {
+        if self.is_refused {
+            AddressState::Refused
+        } else if self.is_new(now_ms) {
+            AddressState::New
+        } else {
+            AddressState::Usual
+        }
+    }
+
     /// Whether the author has used the address for less than a week, and nobody has accepted it.
     pub fn is_new(&self, now_ms: u64) -> bool {
         !self.is_accepted && now_ms.saturating_sub(self.first_ms) < LOOK_BACK_MS
@@ -90,7 +121,7 @@ impl AuthorTraffic {
 
     /// The networks to which the key could be bound. A new address is left out, since it may be that of a thief.
     pub fn usual_networks(&self, now_ms: u64) -> Vec<Network> {
-        let usual = self.addresses.iter().filter(|address| !address.is_refused && !address.is_new(now_ms));
+        let usual = self.addresses.iter().filter(|address| address.state(now_ms) == AddressState::Usual);
         let mut networks = Vec::from_iter(usual.filter_map(ClientAddress::network));
         networks.sort();
         networks
@@ -108,12 +139,11 @@ impl Theft {
         self.read.is_some()
     }
 
-    /// The command that lists the objects which were read. Only gateways keep records, so a certificate has none.
+    /// See [`Actor::list_command`].
     pub fn list_command(&self, tenant: &str) -> Option<String> {
-        let actor = self.actor.as_ref().filter(|actor| !actor.access_key.is_empty())?;
+        let actor = self.actor.as_ref()?;
         // The beginning is a guess, and a list that is too long does less harm than one that is too short.
-        let since = Timestamp::from_millis(self.began_ms.saturating_sub(DAY_MS));
-        Some(format!("clusterctl tenant taken {tenant} --by {} --since {since}", actor.word()))
+        actor.list_command(tenant, self.began_ms.saturating_sub(DAY_MS))
     }
 
     /// The command that ends the alarm.

@@ -126,7 +126,8 @@ impl<E: Env> CountedGet<E> {
 impl<E: Env> RequestContext<E> {
     /// Begins to count a get. `None` for the gateway's own work.
     pub(crate) fn count_get(&self, bucket: &str, head: &Head) -> Option<CountedGet<E>> {
-        let (gateway, caller) = (self.gateway().clone(), &self.caller);
+        let gateway = self.gateway().clone();
+        let caller = &self.caller;
         let download = gateway.cluster().local().traffic().download(
             caller.source()?,
             caller.place(bucket),

@@ -13,6 +13,7 @@ FOLLOWED_ELSEWHERE = {
     "CONTRADICTION": "sim/tests/scenarios/scrubs.rs",
     "MASS_READ": "tests/s3/thefts.py",
     "FOREIGN_ADDRESS": "tests/s3/thefts.py",
+    "GATEWAY_OLD": "tests/tests/clusters/released/gateways.rs",
     "FULL_DISKS_UNDECIDED": "tests/tests/clusters/released/open.rs",
 }
 # These tests cause the problem. Its advice is an inquiry by people, and no command ends it: it stays for a day.

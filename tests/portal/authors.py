@@ -225,12 +225,14 @@ class Attack(Town):
 
     def test_a_routine_is_declared_and_removed(self):
         routine = lambda: site().json("--tenant", self.tenant, "bucket", "routine", "files")
-        form = {"name": "files", "pruned": "2 semaines", "alarm": "own", "percent": "50 %"}
+        form = {"name": "files", "pruned": "2 semaines", "alarm": "own", "percent": "50 %", "checked": "yes"}
         self.chief.post("buckets/routine", **{**form, "percent": "0"}).expect(400, "whole number")
         self.chief.post("buckets/routine", **{**form, "pruned": "0"}).expect(400, "such as 90 days")
         self.chief.post("buckets/routine", **form).expect(303)
-        self.assertEqual(routine(), {"bucket": "files", "pruned_after_ms": 14 * 86_400_000, "alarm_percent": 50, "checked": False})
+        self.assertEqual(routine(), {"bucket": "files", "pruned_after_ms": 14 * 86_400_000, "alarm_percent": 50, "checked": True})
         settings = self.chief.get("buckets/settings?name=files").expect(text="files older than 14 days are deleted, alarm at 50%")
         self.assertIn("/guide/sauvegarde", settings.links)
         self.chief.post("buckets/routine", name="files", alarm="usual").expect(303)
         self.assertEqual(routine(), {"bucket": "files", "pruned_after_ms": None, "alarm_percent": None, "checked": False})
+        self.assertTrue(site().json("--tenant", self.tenant, "bucket", "routine", "files", "--checked")["checked"])
+        self.assertTrue(routine()["checked"])

@@ -87,7 +87,8 @@ class Copy(Case):
         for part in ["reception PC", self.bucket, "127.0.0.1"]:
             self.assertIn(part, alarm["what"])
 
-        self.assertIn("reception PC", typed(alarm, "s3 key suspend").stdout + operator("tenant", "incident", "demo"))
+        self.assertIn("reception PC", operator("tenant", "incident", "demo"))
+        self.assertEqual(typed(alarm, "s3 key suspend").returncode, 0)
         # The advised period begins before the records were on.
         advised = typed(alarm, "tenant taken")
         self.assertEqual(advised.returncode, IN_DOUBT, advised.stderr)
@@ -99,6 +100,18 @@ class Copy(Case):
         [usage] = json.loads(operator("--json", "usage", "--traffic", "demo"))
         [own] = [author for author in usage["authors"] if key[0] in json.dumps(author)]
         self.assertEqual(sum(day["read_bytes"] for day in own["days"]), sum(got.values()))
+        self.the_records_outlive_the_key(key, since, got)
+
+        operator("tenant", "rm", "cadole-records", "--with-objects", "--yes")
+        self.assertFalse(json.loads(operator("--json", "s3", "records"))["on"])
+
+    def the_records_outlive_the_key(self, key, since, got):
+        operator("s3", "key", "rm", key[0])
+        # A period that ends with the last stored records needs no waiting.
+        period = ["--since", since.isoformat(timespec="milliseconds"), "--until", self.listed_until]
+        for network, expected in [("127.0.0.0/8", got), ("2001:db8::/32", {})]:
+            taken = json.loads(operator("--json", "tenant", "taken", "demo", "--by", key[0], *period, "--from", network))
+            self.assertEqual({it["key"]: it["bytes"] for it in taken["objects"]}, expected)
 
     def a_limit_stops_it(self):
         key, limit = new_key("--preset", "read"), 100 * MIB
@@ -106,7 +119,15 @@ class Copy(Case):
         got, _ = self.steal(key, self.names)
         print(f"a limit of 100 MiB has stopped the thief after {sum(got.values()) // MIB} MiB", file=sys.stderr)
         self.assertLessEqual(sum(got.values()), limit + 2 * UNCOUNTED_BYTES_MAX)
-        self.assertTrue(problems("KEY_SUSPENDED", key) or problems("MASS_READ", key))
+        self.assertTrue(problems("KEY_SUSPENDED", key))
+        [alarm] = problems("MASS_READ", key)
+
+        # It was a restore, so the operator lets it go on.
+        operator("s3", "key", "limit", key[0], "--read-bytes", "none")
+        operator("s3", "key", "resume", key[0])
+        self.assertEqual(typed(alarm, "tenant incident demo --close").returncode, 0)
+        whole = dict.fromkeys(self.names[:2], OBJECT_BYTES)
+        eventually("both gateways serve the key again", lambda: self.steal(key, self.names[:2])[0] == whole)
 
     def wait_for_records(self):
         """The first gateway ran before the records were on, and finds their bucket within a minute."""
@@ -122,6 +143,7 @@ class Copy(Case):
         period = ["--since", since.isoformat(timespec="milliseconds")]
         taken = json.loads(operator("--json", "tenant", "taken", "demo", "--by", key[0], *period, *files))
         self.assertEqual((taken["complete"], {it["key"]: it["bytes"] for it in taken["objects"]}), (True, got))
+        self.listed_until = datetime.datetime.fromtimestamp(taken["until_ms"] / 1000, datetime.UTC).isoformat(timespec="milliseconds")
         rows = list(csv.reader(io.StringIO((home / "taken.csv").read_text("utf-8-sig")), delimiter=";"))
         self.assertEqual({row[1] for row in rows[1:]}, {f"'{HOSTILE}", *got} - {HOSTILE})
         self.assertIn("33", (home / "taken.txt").read_text("utf-8-sig").split("Lus, en tout ou en partie")[1].splitlines()[0])
@@ -138,14 +160,19 @@ class Networks(Case):
             ("POST", f"/{self.bucket}", FORM, form_body(form_fields(self.bucket, {"key": "form"}, key=key), b"bytes")),
         ]
 
+    def bind(self, key, *networks):
+        made = json.loads(operator("--json", "s3", "key", "bind", key[0], *(f"--from={network}" for network in networks)))
+        return made["id"], made["secret"]
+
     def test_a_bound_key_works_only_from_its_networks(self):
         self.put()
         old = new_key("--description", "scanner")
         self.assert_status(from_address(self.HOME, *self.requests(old)[0]), 200)
         proposal = lambda: json.loads(operator("--json", "s3", "key", "bind", old[0]))["proposed"]
         self.assertEqual(eventually("the address is known", proposal), [self.HOME])
-        made = json.loads(operator("--json", "s3", "key", "bind", old[0], "--from", self.HOME, "--from", "2001:db8::/48"))
-        key = made["id"], made["secret"]
+        limits = json.loads(operator("--json", "s3", "key", "limit", old[0], "--read-bytes", "7GB", "--deleted-versions", "500"))
+        key = self.bind(old, self.HOME, "2001:db8::/48")
+        self.assertEqual(json.loads(operator("--json", "s3", "key", "limit", key[0])), {**limits, "id": key[0]})
 
         forged = {"X-Forwarded-For": self.HOME, "Forwarded": f"for={self.HOME}", "X-Real-IP": self.HOME}
         for method, target, headers, body in self.requests(key):
@@ -164,3 +191,8 @@ class Networks(Case):
 
         self.assertEqual(typed(alarm, "s3 key suspend").returncode, 0)
         eventually("the alarm has ended", lambda: typed(alarm, "tenant incident demo --close") and not problems("FOREIGN_ADDRESS", key))
+
+        # The refused address was the town's new one.
+        moved = self.bind(key, self.ABROAD)
+        self.assert_status(from_address(self.ABROAD, *self.requests(moved)[0]), 200)
+        self.assert_status(from_address(self.HOME, *self.requests(moved)[0]), 403)

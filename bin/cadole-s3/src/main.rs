@@ -121,6 +121,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         env::buf::allow_growth(usize::try_from(settings.limits.memory_bytes / 8).unwrap_or(usize::MAX));
         let server = server.with_limits(connection_limits(&settings.limits, local.clone()));
         let gateway = Gateway::new(host.clone(), cluster, ring, settings);
+        gateway.begin_records().await;
         let service = Front::new(gateway.clone(), &config, local);
         let endpoint = portal::Endpoint::bind(&config, &gateway).await?;
         info!(%name, address = %server.address(), https = config.https.is_some(), "S3 gateway started");

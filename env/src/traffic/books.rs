@@ -10,8 +10,8 @@ use proto::wire::{self, Traffic};
 use super::{Place, Source};
 use crate::Monotonic;
 
-/// A source that has read this part of its uncounted bytes, which is 1 MiB, is reported at the next round, and again at the one after
-/// it. Others wait for up to a minute.
+/// A source is busy once it has read its allowed uncounted bytes divided by this number, which is 1 MiB. A busy source is reported in
+/// the next two rounds. Other sources wait for up to a minute.
 const BUSY_DIVISOR: u64 = 256;
 /// The places of one source in a report. Further ones lose their address, and then their bucket.
 const PLACES_MAX: usize = 32;
@@ -38,7 +38,7 @@ struct Account {
     is_due: bool,
     /// The time at which the cluster has last said that the access key is suspended or removed.
     stopped_at: Option<Monotonic>,
-    /// The downloads that may still learn of that.
+    /// The running downloads. Each of them has to learn of a stop.
     downloads: usize,
 }
 
@@ -52,7 +52,7 @@ struct Report {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
     Counted,
-    /// The same, and a report is due at once, before the download has to wait.
+    /// The bytes are counted, and a report is due at once, so that the download need not wait later.
     CountedAndDue,
     /// The cluster has to count the earlier bytes first.
     Wait,
@@ -134,7 +134,8 @@ impl Books {
     }
 
     fn new_report(&mut self, instance: u64) -> Option<Report> {
-        let (mut sources, mut entries) = (Vec::new(), Vec::new());
+        let mut sources = Vec::new();
+        let mut entries = Vec::new();
         for (source, account) in self.accounts.iter_mut().filter(|(_, account)| account.is_due) {
             if entries.len() + account.unreported.len() > ENTRIES_MAX {
                 break;
@@ -241,7 +242,8 @@ mod tests {
     /// A download that rests for hours still learns that its key was suspended. Afterwards nothing stays in memory.
     #[test]
     fn a_stop_outlasts_each_download() {
-        let (mut books, source) = (Books::default(), Source::of_key("t", "A"));
+        let mut books = Books::default();
+        let source = Source::of_key("t", "A");
         books.begin_download(&source);
         read(&mut books, "A", MIB, 0);
         books.begin_round(false, at(5));

@@ -113,7 +113,8 @@ impl TrafficMeter {
     {
         let clock = env.clock();
         self.instance(env);
-        let (mut round_at, mut all_at) = (clock.now().after(ROUND), clock.now().after(ALL_EVERY));
+        let mut round_at = clock.now().after(ROUND);
+        let mut all_at = clock.now().after(ALL_EVERY);
         loop {
             let now = clock.now();
             if now >= round_at {

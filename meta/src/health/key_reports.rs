@@ -43,7 +43,7 @@ impl KeyReports {
             })
         });
         let mut all: Vec<_> = reported.filter(|report| report.heard_ms_ago < DAY_MS).collect();
-        for wire::GatewayStatus { name, heard_ms_ago } in callers.iter().cloned() {
+        for wire::GatewayStatus { name, heard_ms_ago, .. } in callers.iter().cloned() {
             if !all.iter().any(|it| it.name == name && it.heard_ms_ago <= heard_ms_ago + KEY_REPORT_LIFE_MS) {
                 all.retain(|it| it.name != name);
                 all.push(wire::GatewayKeys { name, heard_ms_ago, ..Default::default() });
@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(reports.lacking(8, at(1)), ["a"]);
         reports.record("a".into(), report(2, &[7, 8]), at(10));
         assert!(reports.lacking(8, at(10)).is_empty());
-        let callers = ["a", "b"].map(|name| wire::GatewayStatus { name: name.into(), heard_ms_ago: 0 });
+        let callers = ["a", "b"].map(|name| wire::GatewayStatus { name: name.into(), ..Default::default() });
         assert_eq!(
             Vec::from_iter(reports.list(&callers, at(10)).into_iter().map(|it| it.keys)),
             [vec![7, 8], vec![]]

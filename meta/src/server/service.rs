@@ -111,6 +111,8 @@ pub(super) struct LeaderState {
     pub(super) power: BTreeMap<NodeId, Option<wire::Power>>,
     /// The time of the last call of each gateway.
     pub(super) gateways: BTreeMap<Identity, Monotonic>,
+    /// The same, but only of processes that are too old to count traffic. Several processes may have one certificate.
+    pub(super) old_gateways: BTreeMap<Identity, Monotonic>,
     pub(super) key_reports: KeyReports,
     pub(super) key_requests: KeyRequests,
     pub(super) room: Room,
@@ -153,7 +155,11 @@ impl<E: DaemonEnv> Service<E> {
         if matches!(sender.identity, Identity::Gateway(_))
             && let Some(mut leader_state) = shared.leader_state.try_lock()
         {
-            leader_state.gateways.insert(sender.identity.clone(), shared.env.clock().now());
+            let now = shared.env.clock().now();
+            leader_state.gateways.insert(sender.identity.clone(), now);
+            if incoming.peer_software.level < proto::Level::TRAFFIC {
+                leader_state.old_gateways.insert(sender.identity.clone(), now);
+            }
         }
         let counted = super::traffic::Counted::of(&incoming.call, &sender, incoming.payload.origin().address);
         if shared.reads_as_follower(&incoming.call) {
@@ -363,6 +369,7 @@ impl LeaderState {
             certificate_ends: BTreeMap::new(),
             power: BTreeMap::new(),
             gateways: BTreeMap::new(),
+            old_gateways: BTreeMap::new(),
             key_reports: KeyReports::default(),
             key_requests: KeyRequests::default(),
             room: Room::default(),

@@ -3,6 +3,8 @@
 //! Heartbeats and puts need the reports, too. So their lock is held for one node or disk at a time, and never while the store is
 //! read.
 
+use std::time::Duration;
+
 use env::{Clock, DaemonEnv, KvRead, Monotonic};
 use placement::{ClusterMap, Node};
 use proto::limits::DAY_MS;
@@ -80,6 +82,9 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         let leader_state = self.leader_state(term);
         reply.gateways = gateways(&leader_state, self.env.clock().now());
+        if state.level() < proto::Level::TRAFFIC {
+            reply.gateways.iter_mut().for_each(|gateway| gateway.is_too_old = false);
+        }
         if let Some(keys) = &mut reply.keys {
             keys.gateways_behind =
                 leader_state.key_reports.lacking(state.sealing().current, self.env.clock().now());
@@ -94,12 +99,17 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 }
 
+/// Gateways call every few seconds, so an old process that has been silent for this long was upgraded or stopped.
+const OLD_GATEWAY_KEPT_FOR: Duration = Duration::from_secs(20);
+
 /// A gateway that has been silent for a day was probably removed.
 pub(super) fn gateways(leader_state: &LeaderState, now: Monotonic) -> Vec<wire::GatewayStatus> {
     let status = |(gateway, heard): (&Identity, &Monotonic)| {
         let heard_ms_ago = u64::try_from(now.since(*heard).as_millis()).ok().filter(|ms| *ms < DAY_MS)?;
         let Identity::Gateway(name) = gateway else { return None };
-        Some(wire::GatewayStatus { name: name.to_string(), heard_ms_ago })
+        let old_call = leader_state.old_gateways.get(gateway);
+        let is_too_old = old_call.is_some_and(|at| now.since(*at) < OLD_GATEWAY_KEPT_FOR);
+        Some(wire::GatewayStatus { name: name.to_string(), heard_ms_ago, is_too_old })
     };
     leader_state.gateways.iter().filter_map(status).collect()
 }

@@ -89,7 +89,8 @@ impl<E: DaemonEnv> ServerState<E> {
 pub(super) async fn report<E: DaemonEnv>(service: Service<E>) {
     let Some(caller) = service.shared().map(|shared| shared.caller.clone()) else { return };
     let send = |note| {
-        let (caller, leader) = (caller.clone(), service.shared().and_then(|shared| shared.leader()));
+        let caller = caller.clone();
+        let leader = service.shared().and_then(|shared| shared.leader());
         async move { caller.ask(&leader.ok_or(None)?, note, REPORT_TIMEOUT).await.map_err(|error| error.code()) }
     };
     let stopped = async {

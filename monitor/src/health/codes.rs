@@ -261,6 +261,9 @@ codes! {
     GATEWAY_SILENT, Notice, Warning, "5m", "systemctl status cadole-s3",
         "A gateway, through which programs reach their files, does not answer.",
         "Une passerelle, par laquelle les programmes accèdent à leurs fichiers, ne répond pas.";
+    GATEWAY_OLD, Notice, Warning, "1h", "systemctl restart cadole-s3",
+        "A gateway has not been upgraded, so a theft of files through it would not be noticed.",
+        "Une passerelle n’a pas été mise à jour, si bien qu’un vol de fichiers par son biais passerait inaperçu.";
     SEALING_KEY_MISSING, Notice, Warning, "1m", "clusterctl s3 sealing-key status",
         "A gateway lacks the current encryption key, so programs cannot reach their files through it.",
         "Une passerelle n’a pas la clé de chiffrement actuelle : les programmes ne peuvent pas y accéder à leurs fichiers.";

@@ -24,6 +24,7 @@ pub fn notices(status: &wire::GetStatusReply, tenants: &[wire::Tenant]) -> Vec<P
         .chain(super::tasks::paused(status))
         .chain(super::wear::stale_readings(status))
         .chain(gateways)
+        .chain(status.gateways.iter().filter_map(old_gateway))
         .chain(super::vault::undrilled(status, false))
         .chain(tenants.iter().filter_map(quota))
         .chain(without_slots(status))
@@ -134,6 +135,18 @@ fn silent_gateway(gateway: &wire::GatewayStatus) -> Option<Problem> {
     })
 }
 
+fn old_gateway(gateway: &wire::GatewayStatus) -> Option<Problem> {
+    gateway.is_too_old.then(|| Problem {
+        code: "GATEWAY_OLD",
+        subject: Subject::Gateway(gateway.name.clone()),
+        text: format!(
+            "gateway {} is older than 0.5.0: it counts and records no reads, so a theft through it raises no alarm",
+            gateway.name
+        ),
+        next: "upgrade the package on its machine, then: systemctl restart cadole-s3".to_owned(),
+    })
+}
+
 fn quota(tenant: &wire::Tenant) -> Option<Problem> {
     let percent = quota_percent(tenant).filter(|percent| *percent >= QUOTA_NEAR_PERCENT)?;
     let name = &tenant.name;
@@ -193,7 +206,7 @@ mod tests {
     /// Each cause has its notice, and none is a problem.
     #[test]
     fn notices_are_no_problems() {
-        let cases: [(Change, Option<&str>); 13] = [
+        let cases: [(Change, Option<&str>); 14] = [
             (|_| (), None),
             (|status| status.upkeep = None, Some("NO_BACKUP")),
             (|status| upkeep(status).drill_ms = 0, Some("DRILL_OLD")),
@@ -204,6 +217,7 @@ mod tests {
             (|status| upgraded(status, true), Some("FULL_DISKS_UNDECIDED")),
             (|status| upgraded(status, false), None),
             (|status| status.gateways[0].heard_ms_ago = 600_000, Some("GATEWAY_SILENT")),
+            (|status| status.gateways[0].is_too_old = true, Some("GATEWAY_OLD")),
             (
                 |status| upkeep(status).node_limits.get_or_insert_default().move_bytes_per_s = Some(1),
                 Some("NODES_LIMITED"),

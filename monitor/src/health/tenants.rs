@@ -115,7 +115,8 @@ pub(super) fn mass_deletions(status: &wire::GetStatusReply) -> impl Iterator<Ite
 
 /// The suspect of an alarm, what it has done, and from where. `place` follows the names of the buckets.
 pub fn theft_text(theft: &wire::Theft, place: &str) -> String {
-    let (author, since) = (theft.author(), Timestamp::from_millis(theft.began_ms));
+    let author = theft.author();
+    let since = Timestamp::from_millis(theft.began_ms);
     let from = if theft.addresses.is_empty() {
         String::new()
     } else {

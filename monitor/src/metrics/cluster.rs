@@ -49,28 +49,8 @@ impl Metrics {
         for (code, subject) in distinct {
             let (id, place) = place_of(status, subject);
             let labels = vec![label("code", code), label("id", &id), label("place", place)];
-            // Each suspect has a series, so a new one fires an alert while that of another is silenced.
-            if ["MASS_READ", "FOREIGN_ADDRESS"].contains(&code) {
-                for (_, theft) in
-                    thefts(status).filter(|(ledger, it)| ledger.tenant == id && theft_code(it) == code)
-                {
-                    let actor = label("actor", theft.author().actor());
-                    placed.push(([labels.clone(), vec![actor]].concat(), 1.0));
-                }
-                continue;
-            }
-            if code != "MASS_DELETION" {
-                placed.push((labels, 1.0));
-                continue;
-            }
-            for (_, alarm) in alarms(status).filter(|(ledger, _)| ledger.tenant == id) {
-                let mut labels = labels.clone();
-                labels.push(label("actor", alarm.actor.clone().unwrap_or_default()));
-                labels.push(label("as_of", before(alarm)));
-                if !alarm.bucket.is_empty() {
-                    labels.push(label("bucket", &alarm.bucket));
-                }
-                placed.push((labels, 1.0));
+            for suspect in suspect_labels(status, code, &id) {
+                placed.push(([labels.clone(), suspect].concat(), 1.0));
             }
         }
         self.gauges("problem", "1 for each problem, with the id and the place of its subject.", placed);
@@ -322,6 +302,35 @@ impl Metrics {
 /// The seconds since a cluster time, of which 0 stands for never.
 fn age(status: &wire::GetStatusReply, time_ms: u64) -> Option<f64> {
     (time_ms > 0).then(|| seconds(status.cluster_time_ms.saturating_sub(time_ms)))
+}
+
+/// The further labels of each series of a problem. Each suspect of an alarm has a series, so a new one fires an alert while that of
+/// another is silenced. Any other problem has one series.
+fn suspect_labels(status: &wire::GetStatusReply, code: &str, tenant: &str) -> Vec<Labels> {
+    let mut all = Vec::new();
+    match code {
+        "MASS_DELETION" => {
+            for (_, alarm) in alarms(status).filter(|(ledger, _)| ledger.tenant == tenant) {
+                let mut labels = vec![
+                    label("actor", alarm.actor.clone().unwrap_or_default()),
+                    label("as_of", before(alarm)),
+                ];
+                if !alarm.bucket.is_empty() {
+                    labels.push(label("bucket", &alarm.bucket));
+                }
+                all.push(labels);
+            }
+        }
+        "MASS_READ" | "FOREIGN_ADDRESS" => {
+            for (ledger, theft) in thefts(status) {
+                if ledger.tenant == tenant && theft_code(theft) == code {
+                    all.push(vec![label("actor", theft.author().actor())]);
+                }
+            }
+        }
+        _ => all.push(Labels::new()),
+    }
+    all
 }
 
 /// The id of a subject, and the words with which an operator finds it.

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use proto::limits::{DAY_MS, HOUR_MS};
-use proto::wire::{AuthorTraffic, ReadRecords, TrafficPeriod};
+use proto::traffic::{AUTHOR_DAYS, AUTHOR_HOURS};
+use proto::wire::{GetTrafficReply, ReadRecords, TrafficPeriod};
 
 /// A time in which the key may have read objects that no record names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,8 +25,11 @@ pub enum Cause {
     Hole(String),
     /// The records of this gateway end, although it was not stopped: it has crashed, or cannot store them.
     End(String),
-    /// Some gateway has served the key while it stored no records. The cluster knows only the hour or the day.
+    /// Some gateway has served the key while it stored no records. The cluster knows only the hour or the day, and after five
+    /// weeks only the tenant.
     Unrecorded,
+    /// The counts of a removed tenant are gone, so nothing tells whether a gateway without records has served the key.
+    TenantRemoved,
 }
 
 /// The periods of one gateway process.
@@ -77,9 +81,8 @@ impl Coverage {
         later.map(Process::begin_ms).filter(|begin_ms| *begin_ms >= process.end_ms()).min()
     }
 
-    /// The gaps within `asked`, in the order of time. `traffic` is the cluster's count for the key.
-    pub(super) fn gaps(&self, asked: &Range<u64>, traffic: Option<&AuthorTraffic>) -> Vec<Gap> {
-        let mut gaps = Vec::new();
+    /// The gaps within `asked`, in the order of time. `gaps` are those that the cluster's counts show.
+    pub(super) fn gaps(&self, asked: &Range<u64>, mut gaps: Vec<Gap>) -> Vec<Gap> {
         let all = self.0.values().flat_map(|process| process.periods.iter().cloned());
         let without_records = holes(all, asked.clone());
         for process in self.0.values() {
@@ -92,9 +95,6 @@ impl Coverage {
                 gaps.push(Gap { time_ms: process.end_ms()..end_ms, cause: Cause::End(name()) });
             }
         }
-        gaps.extend(
-            traffic.into_iter().flat_map(unrecorded).map(|time_ms| Gap { time_ms, cause: Cause::Unrecorded }),
-        );
         for gap in &mut gaps {
             gap.time_ms = gap.time_ms.start.max(asked.start)..gap.time_ms.end.min(asked.end);
         }
@@ -125,19 +125,20 @@ fn holes(periods: impl Iterator<Item = Range<u64>>, within: Range<u64>) -> Vec<R
     holes
 }
 
-/// The hours in which a gateway without records has served the key, and such days if their hours are no longer known.
-fn unrecorded(traffic: &AuthorTraffic) -> Vec<Range<u64>> {
-    let marked = |periods: &[TrafficPeriod], length_ms: u64| {
-        let marked = periods.iter().filter(|period| period.traffic.is_some_and(|it| it.is_unrecorded));
-        Vec::from_iter(marked.map(|period| period.number * length_ms..(period.number + 1) * length_ms))
-    };
-    let mut times = marked(&traffic.hours, HOUR_MS);
-    let latest_hour = traffic.hours.last().map(|hour| hour.number);
-    let hours_begin_ms = latest_hour
-        .map_or(u64::MAX, |hour| (hour + 1).saturating_sub(proto::traffic::AUTHOR_HOURS) * HOUR_MS);
-    for day in marked(&traffic.days, DAY_MS) {
-        times.push(day.start..day.end.min(hours_begin_ms.max(day.start)));
+/// The times in which a gateway without records may have served the key, as exactly as the cluster still knows them.
+///
+/// The key has its hours for a day, and its days for five weeks. Records are kept for longer, so the days of the whole tenant stand
+/// in for earlier times, and for a key whose row was dropped.
+pub(super) fn unrecorded(traffic: &GetTrafficReply, access_key: &str) -> Vec<Gap> {
+    let mut times = Vec::new();
+    let mut known_from_ms = u64::MAX;
+    if let Some(own) = traffic.authors.iter().find(|author| author.actor().access_key == access_key) {
+        times.extend(marked(&own.hours, HOUR_MS, known_from_ms));
+        known_from_ms = (traffic.now_ms / HOUR_MS + 1).saturating_sub(AUTHOR_HOURS) * HOUR_MS;
+        times.extend(marked(&own.days, DAY_MS, known_from_ms));
+        known_from_ms = (traffic.now_ms / DAY_MS + 1).saturating_sub(AUTHOR_DAYS) * DAY_MS;
     }
+    times.extend(marked(&traffic.days, DAY_MS, known_from_ms));
     times.retain(|time| !time.is_empty());
     times.sort_by_key(|time| time.start);
     // Neighbours become one gap.
@@ -148,19 +149,31 @@ fn unrecorded(traffic: &AuthorTraffic) -> Vec<Range<u64>> {
         }
         is_adjacent
     });
+    times.into_iter().map(|time_ms| Gap { time_ms, cause: Cause::Unrecorded }).collect()
+}
+
+/// The periods with unrecorded reads, as far as they lie before `until_ms`.
+fn marked(periods: &[TrafficPeriod], length_ms: u64, until_ms: u64) -> Vec<Range<u64>> {
+    let mut times = Vec::new();
+    for period in periods.iter().filter(|period| period.traffic.is_some_and(|it| it.is_unrecorded)) {
+        let from_ms = period.number.saturating_mul(length_ms);
+        times.push(from_ms..from_ms.saturating_add(length_ms).min(until_ms));
+    }
     times
 }
 
 #[cfg(test)]
 mod tests {
-    use proto::wire::Traffic;
+    use proto::wire::{Actor, Author, AuthorTraffic, Traffic};
 
     use super::*;
 
     fn coverage(periods: &[(&str, u64, Range<u64>, bool)]) -> Coverage {
         let mut coverage = Coverage::default();
         for (gateway, instance, time, is_last) in periods.iter().cloned() {
-            let (gateway, from_ms, until_ms) = (gateway.to_owned(), time.start, time.end);
+            let gateway = gateway.to_owned();
+            let from_ms = time.start;
+            let until_ms = time.end;
             coverage.add(&ReadRecords {
                 gateway,
                 instance,
@@ -193,8 +206,8 @@ mod tests {
             gap(40..55, Cause::End(name("a"))),
             gap(90..100, Cause::End(name("b"))),
         ];
-        assert_eq!(coverage.gaps(&(0..100), None), expected);
-        assert_eq!(coverage.gaps(&(56..90), None), []);
+        assert_eq!(coverage.gaps(&(0..100), Vec::new()), expected);
+        assert_eq!(coverage.gaps(&(56..90), Vec::new()), []);
         assert_eq!((coverage.awaited(0, 100), coverage.awaited(91, 100)), (vec![name("b")], vec![]));
     }
 
@@ -205,13 +218,21 @@ mod tests {
             number,
             traffic: Some(Traffic { is_unrecorded: true, ..Default::default() }),
         };
-        let traffic = AuthorTraffic {
-            hours: vec![marked(5 * 24 + 2), marked(5 * 24 + 3)],
-            days: vec![marked(1), marked(5)],
+        let own = AuthorTraffic {
+            author: Some(Author { actor: Some(Actor::of_key("K")), ..Default::default() }),
+            hours: vec![marked(50 * 24 + 2), marked(50 * 24 + 3)],
+            days: vec![marked(40), marked(50)],
             ..Default::default()
         };
-        let gaps = coverage(&[("a", 1, 0..9 * DAY_MS, true)]).gaps(&(0..9 * DAY_MS), Some(&traffic));
-        let hours = 5 * DAY_MS + 2 * HOUR_MS..5 * DAY_MS + 4 * HOUR_MS;
-        assert_eq!(gaps, [gap(DAY_MS..2 * DAY_MS, Cause::Unrecorded), gap(hours, Cause::Unrecorded)]);
+        // Day 1 is too old for the key's row. The mark of day 45 belongs to another key.
+        let days = [1, 40, 45, 50].map(marked).to_vec();
+        let now_ms = 50 * DAY_MS + 23 * HOUR_MS;
+        let traffic = GetTrafficReply { days, authors: vec![own], now_ms, next: 0 };
+        let times = |key| {
+            let gaps = coverage(&[("a", 1, 0..now_ms, true)]).gaps(&(0..now_ms), unrecorded(&traffic, key));
+            Vec::from_iter(gaps.iter().map(|gap| gap.time_ms.start / HOUR_MS..gap.time_ms.end / HOUR_MS))
+        };
+        assert_eq!(times("K"), [24..48, 960..984, 1202..1204]);
+        assert_eq!(times("DROPPED"), [24..48, 960..984, 1080..1104, 1200..1223]);
     }
 }

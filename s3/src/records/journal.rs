@@ -135,9 +135,10 @@ impl Journal {
         self.state = State::NoBucket;
     }
 
-    /// Whether the records reach the cluster, as far as this gateway knows.
+    /// Whether the records reach the cluster, as far as this gateway knows. Before its first object, a crash would leave no trace of
+    /// the process, and so no gap.
     pub(crate) fn is_stored(&self) -> bool {
-        matches!(self.state, State::NotTried | State::Stored)
+        self.state == State::Stored
     }
 }
 
@@ -158,7 +159,8 @@ mod tests {
     /// A crash loses only the last period of a long download. A clock that steps back leaves no hole between the periods.
     #[test]
     fn a_long_download_has_a_record_in_each_period() {
-        let (mut journal, download) = (Journal::new(at(1_000)), ReadRecord::default());
+        let mut journal = Journal::new(at(1_000));
+        let download = ReadRecord::default();
         let first = journal.add(&download, None, 5, at(2_000));
         let first = journal.add(&download, Some(first), 6, at(3_000));
         journal.close(at(2_500), false);

@@ -34,6 +34,8 @@ pub use search::{Search, Taken, TakenObject};
 pub const STORED_EVERY: Duration = Duration::from_mins(1);
 /// The pause between two looks at the journal.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// The start of a gateway waits this long for its first object.
+const FIRST_WITHIN: Duration = Duration::from_secs(3);
 
 /// The tenant [`RECORDS_TENANT`].
 pub fn tenant() -> TenantName {
@@ -56,11 +58,22 @@ impl<E: Env> Gateway<E> {
         self.context(Caller::of_records(tenant(), RECORDS_BUCKET))
     }
 
+    /// Stores an empty object, which says that this process exists, in case it dies within its first minute. A gateway calls this
+    /// before it serves, since earlier requests would count as unrecorded. A repeat does nothing, and cancelling loses nothing.
+    pub async fn begin_records(&self) {
+        if self.journal().lock().has_writer() {
+            return;
+        }
+        self.close_period(false);
+        // After a timeout, the object is stored with the next ones.
+        let _ = self.env().clock().timeout(FIRST_WITHIN, self.store_closed()).await;
+    }
+
     /// Stores the records until the future is dropped, which loses none.
     pub(crate) async fn store_records(&self) -> Infallible {
+        self.begin_records().await;
         let clock = self.env().clock();
-        // The first object says that this process exists, in case it dies within its first minute.
-        let mut due_at = clock.now();
+        let mut due_at = clock.now().after(STORED_EVERY);
         loop {
             if clock.now() >= due_at || self.journal().lock().is_full() {
                 self.close_period(false);

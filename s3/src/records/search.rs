@@ -12,10 +12,10 @@ use keys::SealingKeyRing;
 use proto::network::Network;
 use proto::prost::Message;
 use proto::traffic::{RECORDS_BUCKET, RECORDS_FORMAT};
-use proto::wire::{self, ReadRecord, ReadRecords};
+use proto::wire::{ReadRecord, ReadRecords};
 use proto::{ErrorCode, TenantName};
 
-use super::coverage::{Coverage, Gap};
+use super::coverage::{Cause, Coverage, Gap, unrecorded};
 use super::{STORED_EVERY, sortable_time};
 use crate::access::{Gateway, RequestContext, Settings};
 use crate::error::{Code, Error};
@@ -128,17 +128,21 @@ impl Search {
             from_ms = from_ms.max(self.time_ms.end.saturating_sub(MARGIN_MS));
         }
 
-        let authors = match cluster.admin().traffic(&self.tenant).await {
-            Err(error)
-                if matches!(error.code(), Some(ErrorCode::NoSuchTenant | ErrorCode::UpgradeNeeded)) =>
-            {
-                Vec::new()
-            }
-            traffic => traffic?.authors,
-        };
-        let traffic = authors.iter().find(|author| author.actor() == wire::Actor::of_key(&self.access_key));
-        let gaps = findings.coverage.gaps(&self.time_ms, traffic);
+        let gaps = findings.coverage.gaps(&self.time_ms, self.gaps_by_counts(cluster).await?);
         Ok(Taken { objects: findings.objects.into_values().collect(), gaps, ..findings.taken })
+    }
+
+    /// A gateway without records leaves no object at all, so only the cluster's counts show it.
+    async fn gaps_by_counts<E: Env>(&self, cluster: &Cluster<E>) -> Result<Vec<Gap>, client::Error> {
+        match cluster.admin().traffic(&self.tenant).await {
+            Ok(traffic) => Ok(unrecorded(&traffic, &self.access_key)),
+            Err(error) if error.code() == Some(ErrorCode::NoSuchTenant) => {
+                Ok(vec![Gap { time_ms: self.time_ms.clone(), cause: Cause::TenantRemoved }])
+            }
+            // Such a cluster has no records either, and that gap covers the whole period.
+            Err(error) if error.code() == Some(ErrorCode::UpgradeNeeded) => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Reads the objects whose periods end after this time, and that were not read yet.

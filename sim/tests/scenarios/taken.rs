@@ -37,7 +37,8 @@ impl Site {
         let key = s3::access_keys::seal(&operator, &ring, key, "secret").await.unwrap();
         operator.admin().add_access_key(key).await.unwrap();
         operator.admin().create_tenant(&records::tenant()).await.unwrap();
-        let (bucket, profile) = (RECORDS_BUCKET.parse().unwrap(), PROFILE.parse().unwrap());
+        let bucket = RECORDS_BUCKET.parse().unwrap();
+        let profile = PROFILE.parse().unwrap();
         operator.tenant(records::tenant()).create_bucket(&bucket, &profile).await.unwrap();
         let host = |name| cluster.world.add_host(name, format!("gateway/{name}").parse().unwrap());
         Self { operator, ring, hosts: ["one", "two"].map(host), stolen_ms: BTreeMap::new() }
@@ -65,7 +66,8 @@ impl Site {
             cluster.world.sleep(3 * SECOND).await;
             let key = number.to_string();
             let caller = gateway.accept(gateway.signer("KEY").await.unwrap().caller.clone(), None).unwrap();
-            let (context, request) = (gateway.context(caller), GetRequest::new(&key, None).unwrap());
+            let context = gateway.context(caller);
+            let request = GetRequest::new(&key, None).unwrap();
             context.get_object(BUCKET, request).await.unwrap().next().await.unwrap();
             self.stolen_ms.insert(key, self.operator.now().as_millis());
         }
@@ -84,6 +86,45 @@ impl Site {
         let keys = taken.objects.iter().map(|it| String::from_utf8(it.key.to_vec()).unwrap()).collect();
         (taken, keys)
     }
+}
+
+/// The download was admitted before the suspension, and no further request tells the gateway of it.
+#[test]
+fn a_suspension_ends_a_running_download() {
+    scenario(small::plan(3), async |cluster, world| {
+        let site = Site::new(cluster).await;
+        small::put(cluster, "large", 40).await;
+        let gateway = site.start_gateway(cluster, 0).await;
+        let caller = gateway.accept(gateway.signer("KEY").await.unwrap().caller.clone(), None).unwrap();
+        let request = GetRequest::new("large", None).unwrap();
+        let mut object = gateway.context(caller).get_object(BUCKET, request).await.unwrap();
+        let mut bytes = 0;
+        while bytes < 1 << 20 {
+            bytes += object.next().await.unwrap().unwrap().len();
+        }
+
+        let suspend = wire::SetAccessKey { id: "KEY".into(), is_suspended: Some(true), ..Default::default() };
+        site.operator.admin().set_access_key(suspend).await.unwrap();
+        world.sleep(10 * SECOND).await;
+        let error = object.next().await.unwrap_err();
+        assert!(error.to_string().contains("suspended"), "{error}");
+    });
+}
+
+/// The records outlive a tenant, but its counts do not, and only they would show a gateway without records.
+#[test]
+fn the_list_of_a_removed_tenant_is_in_doubt() {
+    scenario(small::plan(3), async |cluster, world| {
+        let site = Site::new(cluster).await;
+        let _gateway = site.start_gateway(cluster, 0).await;
+        world.sleep(5 * SECOND).await;
+        let time_ms = site.operator.now().as_millis() - 1_000..site.operator.now().as_millis();
+        let tenant = "removed".parse().unwrap();
+        let search =
+            Search { tenant, access_key: "KEY".into(), time_ms: time_ms.clone(), networks: Vec::new() };
+        let taken = search.run(&site.operator, site.ring.clone(), |_, _| ()).await.unwrap();
+        assert_eq!(taken.gaps, [records::Gap { time_ms, cause: Cause::TenantRemoved }]);
+    });
 }
 
 /// Running gateways lose no record, and double none. A crash loses some, and the answer says when.

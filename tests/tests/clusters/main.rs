@@ -41,6 +41,7 @@ mod stores;
 mod systemd;
 mod tables;
 mod tenants;
+mod thefts;
 mod topology;
 mod uploads;
 mod vault;

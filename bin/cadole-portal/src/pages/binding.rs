@@ -11,7 +11,8 @@ use crate::web::response::Outcome;
 
 pub(super) async fn form(page: &Page<'_>) -> Outcome {
     page.require_level(Level::TRAFFIC)?;
-    let (l, key) = (page.language, keys::chosen(page).await?);
+    let l = page.language;
+    let key = keys::chosen(page).await?;
     let all = traffic::read(page).await?;
     let own = all.authors.iter().find(|author| author.actor().access_key == page.entry("id"));
     let usual = own.map(|own| own.usual_networks(all.now_ms)).unwrap_or_default();

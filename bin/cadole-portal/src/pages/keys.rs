@@ -44,7 +44,7 @@ pub(super) async fn list(page: &Page<'_>) -> Outcome {
             (table(l.pick("Access keys", "Clés d’accès"), columns, keys.iter().map(|key| row(page, key, &origins))))
             p { (last_use_note(l)) }
         }
-        @if page.has_authors() {
+        @if page.has_traffic() {
             p { a href=(page.url("keys/traffic")) { (l.pick("See the traffic of each key", "Voir le trafic de chaque clé")) } }
         }
     }))
@@ -309,7 +309,7 @@ fn row(page: &Page<'_>, key: &AccessKey, origins: &[PortalKeyOrigin]) -> [Markup
         @if page.administers() {
             @if !page.is_frozen() && key.suspended_ms == 0 && !bypasses {
                 (action(&page.url_with("keys/replace", "id", &key.id), l.pick("Replace", "Remplacer"), label))
-                @if page.has_authors() {
+                @if page.has_traffic() {
                     (action(&page.url_with("keys/bind", "id", &key.id), l.pick("Bind to networks", "Limiter à des réseaux"), label))
                 }
             }

@@ -64,7 +64,7 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
         (figures(page))
         @if page.restores_files() && page.has_self_service() { (files::search_form(page).await?) }
         (usage_over_time(page, &usage.days))
-        @if page.has_authors() {
+        @if page.has_traffic() {
             p { a href=(page.url("keys/traffic")) { (page.language.pick("See the traffic over time", "Voir l’évolution du trafic")) } }
         }
     }))

@@ -140,6 +140,10 @@ impl<'a> Page<'a> {
         self.overview.level >= Level::AUTHORS.number()
     }
 
+    pub(super) fn has_traffic(&self) -> bool {
+        self.overview.level >= Level::TRAFFIC.number()
+    }
+
     pub(super) fn require_level(&self, level: Level) -> Result<(), Failure> {
         if self.overview.level >= level.number() {
             return Ok(());

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use maud::{Markup, html};
 use proto::Level;
 use proto::limits::DAY_MS;
-use proto::traffic::AUTHOR_DAYS;
+use proto::traffic::{AUTHOR_DAYS, AddressState};
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
 use proto::wire::{AuthorTraffic, GetTraffic, GetTrafficReply, Theft, Traffic, TrafficPeriod};
@@ -85,7 +85,8 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
 fn over_time(page: &Page<'_>, days: &[TrafficPeriod], now_ms: u64) -> Markup {
     let l = page.language;
     let sum = Traffic::of_last_days(days, AUTHOR_DAYS, now_ms);
-    let (read, written) = (l.bytes(sum.read_bytes), l.bytes(sum.written_bytes));
+    let read = l.bytes(sum.read_bytes);
+    let written = l.bytes(sum.written_bytes);
     let summary = tr!(
         l,
         "In 35 days: {read} downloaded, {written} uploaded.",
@@ -118,8 +119,11 @@ pub(super) fn addresses(page: &Page<'_>, author: &AuthorTraffic, now_ms: u64) ->
     let rows = known.iter().map(|address| {
         let title = html! {
             (name(&address.address)) " "
-            @if address.is_refused { (badge(Tone::Bad, l.pick("Refused", "Refusée"))) }
-            @else if address.is_new(now_ms) { (badge(Tone::Warning, l.pick("New", "Nouvelle"))) }
+            @match address.state(now_ms) {
+                AddressState::Refused => { (badge(Tone::Bad, l.pick("Refused", "Refusée"))) }
+                AddressState::New => { (badge(Tone::Warning, l.pick("New", "Nouvelle"))) }
+                AddressState::Usual => {}
+            }
         };
         [title, html! { (page.time(address.first_ms)) }, html! { (page.time(address.last_ms)) }]
     });
@@ -128,17 +132,36 @@ pub(super) fn addresses(page: &Page<'_>, author: &AuthorTraffic, now_ms: u64) ->
 
 /// The alarm for unusual reads and refused addresses, with each suspect.
 pub(super) fn alarm(page: &Page<'_>) -> Option<Markup> {
-    let (l, thefts) = (page.language, &page.ledger.thefts);
+    let l = page.language;
+    let thefts = &page.ledger.thefts;
     if thefts.is_empty() {
         return None;
     }
+    let is_key = |theft: &Theft| !theft.author().actor().access_key.is_empty();
+    let has_key = thefts.iter().any(is_key);
+    let has_certificate = !thefts.iter().all(is_key);
     Some(html! {
         div.notice.(Tone::Bad) {
-            strong { (l.pick("An access key may be stolen", "Une clé d’accès a peut-être été volée")) }
+            strong {
+                @if has_key { (l.pick("An access key may be stolen", "Une clé d’accès a peut-être été volée")) }
+                @else { (l.pick("A certificate may be stolen", "Un certificat a peut-être été volé")) }
+            }
             ul { @for theft in thefts { li { (suspect(page, theft)) } } }
+            @if has_key {
+                p { (l.pick(
+                    "If you did not expect this, remove the key at once: a freeze does not stop downloads. Then ask support for the list of the files that were read.",
+                    "Si ce n’était pas prévu, supprimez la clé sans attendre : un gel n’arrête pas les téléchargements. Demandez ensuite à l’assistance la liste des fichiers lus.",
+                )) }
+            }
+            @if has_certificate {
+                p { (l.pick(
+                    "If you did not expect this, ask support at once to revoke the certificate: a freeze does not stop downloads.",
+                    "Si ce n’était pas prévu, demandez sans attendre à l’assistance de révoquer le certificat : un gel n’arrête pas les téléchargements.",
+                )) }
+            }
             p { (l.pick(
-                "If you did not expect this, remove the key at once: a freeze does not stop downloads. Then ask support for the list of the files that were read. A theft of personal data has to be reported within 72 hours. If all is well, ask support to close the alarm.",
-                "Si ce n’était pas prévu, supprimez la clé sans attendre : un gel n’arrête pas les téléchargements. Demandez ensuite à l’assistance la liste des fichiers lus. Un vol de données personnelles doit être notifié sous 72 heures. Si tout est normal, demandez à l’assistance de clore l’alerte.",
+                "A theft of personal data has to be reported within 72 hours. If all is well, ask support to close the alarm.",
+                "Un vol de données personnelles doit être notifié sous 72 heures. Si tout est normal, demandez à l’assistance de clore l’alerte.",
             )) }
             div.row {
                 a href=(page.url("keys")) { (l.pick("See the access keys", "Voir les clés d’accès")) }

@@ -6,12 +6,13 @@ use os::Host;
 use proto::limits::DAY_MS;
 use proto::time::Period;
 use proto::traffic::{RECORDS_BUCKET, RECORDS_TENANT};
-use proto::{ErrorCode, Level, ProfileName, wire};
+use proto::{ErrorCode, ProfileName, wire};
 use serde::Serialize;
 
 use crate::shared::output::{labelled, size};
 use crate::shared::question::warn;
 use crate::shared::session::Session;
+use crate::shared::traffic;
 
 /// The id of the expiry rule.
 const RULE: &str = "retention";
@@ -45,13 +46,18 @@ fn bucket(cluster: &Cluster<Host>) -> anyhow::Result<Bucket<Host>> {
 }
 
 /// The bucket of the records. `None` if they are off.
-pub(super) async fn settings(cluster: &Cluster<Host>) -> anyhow::Result<Option<wire::Bucket>> {
+async fn settings(cluster: &Cluster<Host>) -> anyhow::Result<Option<wire::Bucket>> {
     match bucket(cluster)?.settings().await {
         Err(error) if matches!(error.code(), Some(ErrorCode::NoSuchTenant | ErrorCode::NoSuchBucket)) => {
             Ok(None)
         }
         settings => Ok(Some(settings?)),
     }
+}
+
+/// Whether the records are off although the cluster's level allows them.
+pub(super) async fn could_be_on(cluster: &Cluster<Host>) -> anyhow::Result<bool> {
+    Ok(settings(cluster).await?.is_none() && traffic::is_counted(cluster).await?)
 }
 
 fn keep_ms(bucket: &wire::Bucket) -> Option<u64> {
@@ -101,10 +107,7 @@ async fn switch_on(
 ) -> anyhow::Result<()> {
     ensure!(wanted_ms >= DAY_MS, "--keep has to be at least 1d");
     let admin = cluster.admin();
-    ensure!(
-        Level::from_wire(admin.upgrade().await?.level) >= Level::TRAFFIC,
-        "the records need level 5: see `clusterctl upgrade status`"
-    );
+    traffic::require_level(cluster, "--keep").await?;
     let present = settings(cluster).await?;
     if let Some(present) = present.as_ref().filter(|bucket| bucket.objects > 0)
         && keep_ms(present).is_none_or(|present_ms| wanted_ms < present_ms)
@@ -116,7 +119,8 @@ async fn switch_on(
         )?;
     }
 
-    let (name, bucket_name) = (::s3::records::tenant(), RECORDS_BUCKET.parse()?);
+    let name = ::s3::records::tenant();
+    let bucket_name = RECORDS_BUCKET.parse()?;
     admin.create_tenant(&name).await?;
     match &arguments.profile {
         Some(profile) => cluster.tenant(name).create_bucket(&bucket_name, profile).await?,

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use client::Cluster;
 use os::Host;
 use proto::limits::{DAY_MS, HOUR_MS};
-use proto::traffic::{AUTHOR_DAYS, AUTHOR_HOURS};
+use proto::traffic::{AUTHOR_DAYS, AUTHOR_HOURS, AddressState, RECORDS_TENANT};
 use proto::wire::{self, AuthorTraffic, Traffic, TrafficPeriod};
 use proto::{ErrorCode, TenantName};
 use serde::Serialize;
@@ -17,22 +17,31 @@ use super::output::{bars, size, table};
 const ADDRESSES_MAX: usize = 4;
 
 /// Whether the cluster is below level 5, or its leader does not know the call.
-pub(crate) fn is_too_old(error: &client::Error) -> bool {
+fn is_too_old(error: &client::Error) -> bool {
     matches!(error.code(), Some(ErrorCode::UpgradeNeeded | ErrorCode::InvalidRequest))
 }
 
-/// The traffic of a tenant by day. An older leader would drop the fields of level 5 without a word, so commands ask this first.
+/// The traffic of a tenant by day, without its authors.
 pub(crate) async fn days(
     cluster: &Cluster<Host>,
     tenant: &str,
-    need: &str,
-) -> anyhow::Result<wire::GetTrafficReply> {
-    match cluster.ask(wire::GetTraffic { tenant: tenant.to_owned(), after: 0, only_days: true }).await {
-        Err(error) if is_too_old(&error) => {
-            anyhow::bail!("{need} needs level 5: see `clusterctl upgrade status`")
-        }
-        reply => Ok(reply?),
+) -> Result<wire::GetTrafficReply, client::Error> {
+    cluster.ask(wire::GetTraffic { tenant: tenant.to_owned(), after: 0, only_days: true }).await
+}
+
+/// Whether the cluster has level 5. The leader checks that before it looks for the tenant, so any name serves.
+pub(crate) async fn is_counted(cluster: &Cluster<Host>) -> anyhow::Result<bool> {
+    match days(cluster, RECORDS_TENANT).await {
+        Err(error) if is_too_old(&error) => Ok(false),
+        Err(error) if error.code() != Some(ErrorCode::NoSuchTenant) => Err(error.into()),
+        _ => Ok(true),
     }
+}
+
+/// An older leader would drop the fields of level 5 without a word, so commands ask this first. `feature` names what was typed.
+pub(crate) async fn require_level(cluster: &Cluster<Host>, feature: &str) -> anyhow::Result<()> {
+    anyhow::ensure!(is_counted(cluster).await?, "{feature} needs level 5: see `clusterctl upgrade status`");
+    Ok(())
 }
 
 /// All traffic of a tenant. It is empty below level 5, and for a removed tenant.
@@ -71,7 +80,8 @@ pub(crate) fn authors_text(traffic: &wire::GetTrafficReply) -> Option<String> {
     let now_ms = traffic.now_ms;
     let row =
         |author: &AuthorTraffic| {
-            let (day, all) = (Traffic::since(&author.hours, 0), Traffic::since(&author.days, 0));
+            let day = Traffic::since(&author.hours, 0);
+            let all = Traffic::since(&author.days, 0);
             let actor = author.actor();
             vec![
                 if actor.is_credential() { actor.word() } else { actor.to_string() },
@@ -113,13 +123,13 @@ pub(crate) fn authors_text(traffic: &wire::GetTrafficReply) -> Option<String> {
 /// The latest addresses, those that need a look first.
 fn addresses_text(author: &AuthorTraffic, now_ms: u64) -> String {
     let mut addresses = Vec::from_iter(author.addresses.iter().rev().filter(|it| !it.address.is_empty()));
-    addresses.sort_by_key(|address| !address.is_refused && !address.is_new(now_ms));
+    addresses.sort_by_key(|address| address.state(now_ms) == AddressState::Usual);
     let mut words = Vec::new();
     for address in addresses.iter().take(ADDRESSES_MAX) {
-        let remark = match (address.is_refused, address.is_new(now_ms)) {
-            (true, _) => " (refused)",
-            (false, true) => " (new)",
-            (false, false) => "",
+        let remark = match address.state(now_ms) {
+            AddressState::Refused => " (refused)",
+            AddressState::New => " (new)",
+            AddressState::Usual => "",
         };
         words.push(format!("{}{remark}", address.address));
     }

@@ -172,7 +172,8 @@ impl Report {
         earlier.retain(|event| event.time_ms >= since_ms.saturating_sub(LOOK_BACK_MS));
         let evidence = Evidence::new(&history.activity, since_ms, now_ms);
         let events = history.events.into_iter().filter(|event| event.time_ms > since_ms).collect();
-        let (authors, traffic) = (history.authors.into(), wire::GetTrafficReply::default());
+        let authors = history.authors.into();
+        let traffic = wire::GetTrafficReply::default();
         Self { since_ms, ledger, actors, events, earlier, evidence, authors, keys, traffic }
     }
 
@@ -284,16 +285,12 @@ impl Report {
         // Gangs copy the files before they encrypt them, and a small copy raises no alarm of its own.
         let is_known =
             |actor: &&wire::Actor| ledger.thefts.iter().any(|theft| theft.actor.as_ref() == Some(actor));
-        let keys = ledger
-            .alarms()
-            .iter()
-            .flat_map(|alarm| &alarm.actor)
-            .filter(|actor| !actor.access_key.is_empty());
-        for actor in keys.filter(|actor| !is_known(actor) && !self.traffic.days.is_empty()) {
-            let (word, since) = (actor.word(), time(self.since_ms.saturating_sub(LOOK_BACK_MS)));
-            let line = format!(
-                "to list the objects that it has read: clusterctl tenant taken {tenant} --by {word} --since {since}"
-            );
+        let suspects = ledger.alarms().iter().flat_map(|alarm| &alarm.actor);
+        for actor in suspects.filter(|actor| !is_known(actor) && !self.traffic.days.is_empty()) {
+            let Some(command) = actor.list_command(tenant, self.since_ms.saturating_sub(LOOK_BACK_MS)) else {
+                continue;
+            };
+            let line = format!("to list the objects that it has read: {command}");
             if !lines.contains(&line) {
                 lines.push(line);
             }

@@ -64,7 +64,8 @@ pub(super) async fn closed_lines(
     }
     let keys = admin.access_keys(Some(tenant)).await?;
     for theft in closed.iter().filter(|theft| theft.has_reads()) {
-        let (author, actor) = (theft.author(), theft.author().actor());
+        let author = theft.author();
+        let actor = theft.author().actor();
         let Some(stop) = actor.stop_command() else { continue };
         if actor.access_key.is_empty() {
             lines.push(format!(

@@ -26,6 +26,7 @@ struct TrafficJson {
 
 pub(super) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
+    traffic::require_level(&cluster, "--traffic").await?;
     let names = match &arguments.name {
         Some(name) => vec![name.to_string()],
         None => {
@@ -35,10 +36,10 @@ pub(super) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Re
     let progress = counter("reading the traffic", names.len() as u64);
     let mut all = Vec::new();
     for name in names {
-        let mut reply = traffic::days(&cluster, &name, "--traffic").await?;
-        if let Some(tenant) = &arguments.name {
-            reply = cluster.admin().traffic(tenant).await?;
-        }
+        let reply = match &arguments.name {
+            Some(tenant) => cluster.admin().traffic(tenant).await?,
+            None => traffic::days(&cluster, &name).await?,
+        };
         all.push((name, reply));
         progress.inc(1);
     }
@@ -98,7 +99,8 @@ fn tenant_text(name: &str, reply: &wire::GetTrafficReply) -> String {
     }
     let row = |day: &wire::TrafficPeriod| {
         let traffic = day.traffic.unwrap_or_default();
-        let (reads, writes) = (traffic.reads.to_string(), traffic.writes.to_string());
+        let reads = traffic.reads.to_string();
+        let writes = traffic.writes.to_string();
         vec![date(day.number), reads, size(traffic.read_bytes), writes, size(traffic.written_bytes)]
     };
     let earlier = reply.days.len().saturating_sub(DAYS_SHOWN);

@@ -24,7 +24,7 @@ pub(crate) const BUCKETS_MAX: usize = 8;
 /// The buckets and the addresses that one alarm names.
 const NAMES_MAX: usize = 8;
 /// A closed alarm allows this many times the largest reading of a day, since the bucket's program may read a little more next time.
-const ACCEPTED_FACTOR: u32 = 2;
+const ACCEPTED_FACTOR: u64 = 2;
 
 /// One entry of a report.
 pub(super) struct Reading<'a> {
@@ -51,25 +51,31 @@ struct Measure {
 
 impl Measure {
     /// The threshold for all reads together, whatever their addresses.
-    fn allowed_percent(self, watched: &WatchedReads) -> u32 {
-        let declared = if self.is_checked { CHECKED_PERCENT } else { 0 };
-        self.percent.max(declared).max(watched.accepted_percent)
+    fn allowed_percent(self) -> u32 {
+        if self.is_checked { self.percent.max(CHECKED_PERCENT) } else { self.percent }
+    }
+
+    /// Whether a person has allowed more reads than the tenant's threshold does.
+    fn is_raised(self, watched: &WatchedReads) -> bool {
+        let usual_bytes = u128::from(self.stored_bytes) * u128::from(self.percent) / 100;
+        self.allowed_percent() > self.percent || u128::from(watched.accepted_bytes) > usual_bytes
     }
 
     fn is_exceeded(self, watched: &WatchedReads, now: Timestamp) -> bool {
         if self.percent == 0 {
             return false;
         }
-        let (all, new) = (ledger::sum(&watched.hours, now), ledger::sum(&watched.new_hours, now));
+        let all = ledger::sum(&watched.hours, now);
+        let new = ledger::sum(&watched.new_hours, now);
         // Programs get small objects all day, so the number of gets alone says nothing.
         let bytes = |bytes| Quantity { versions: 0, bytes };
         let stored = bytes(self.stored_bytes);
         // A small bucket never reaches the least size for an alarm, but its copy from a new address is worth one.
         let is_copied =
             new.versions >= limits::ALARM_VERSIONS_MIN && new.bytes >= self.stored_bytes.div_ceil(2).max(1);
-        is_large(bytes(all.bytes), stored, self.allowed_percent(watched))
-            || is_large(bytes(new.bytes), stored, self.percent)
-            || is_copied
+        let is_too_much =
+            all.bytes > watched.accepted_bytes && is_large(bytes(all.bytes), stored, self.allowed_percent());
+        is_too_much || is_large(bytes(new.bytes), stored, self.percent) || is_copied
     }
 
     /// Adds a reading. Returns whether the sum is unusual then.
@@ -80,9 +86,7 @@ impl Measure {
         }
         let is_exceeded = self.is_exceeded(watched, now);
         if is_exceeded {
-            let percent = u128::from(ledger::sum(&watched.hours, now).bytes) * 100
-                / u128::from(self.stored_bytes.max(1));
-            watched.peak_percent = watched.peak_percent.max(u32::try_from(percent + 1).unwrap_or(u32::MAX));
+            watched.peak_bytes = watched.peak_bytes.max(ledger::sum(&watched.hours, now).bytes);
         }
         is_exceeded
     }
@@ -90,12 +94,11 @@ impl Measure {
 
 /// The author's sums for a bucket, or for the tenant if the name is empty.
 fn watched_in<'a>(row: &'a mut AuthorTraffic, bucket: &str, now: Timestamp) -> &'a mut WatchedReads {
-    let place = row.watched.iter().position(|watched| watched.bucket == bucket).unwrap_or_else(|| {
+    let index = row.watched.iter().position(|watched| watched.bucket == bucket).unwrap_or_else(|| {
         let buckets = row.watched.iter().enumerate().filter(|(_, watched)| !watched.bucket.is_empty());
         if !bucket.is_empty() && buckets.clone().count() >= BUCKETS_MAX {
-            let weight = |watched: &WatchedReads| {
-                (watched.accepted_percent > 0, ledger::sum(&watched.hours, now).bytes)
-            };
+            let weight =
+                |watched: &WatchedReads| (watched.accepted_bytes > 0, ledger::sum(&watched.hours, now).bytes);
             if let Some((least, _)) = buckets.min_by_key(|(_, watched)| weight(watched)) {
                 row.watched.remove(least);
             }
@@ -103,7 +106,7 @@ fn watched_in<'a>(row: &'a mut AuthorTraffic, bucket: &str, now: Timestamp) -> &
         row.watched.push(WatchedReads { bucket: bucket.to_owned(), ..Default::default() });
         row.watched.len() - 1
     });
-    &mut row.watched[place]
+    &mut row.watched[index]
 }
 
 fn add_name(names: &mut Vec<String>, name: &str) {
@@ -133,9 +136,10 @@ impl GuardLayer {
 
         let actor = row.actor();
         let thefts = self.ledger(tenant).map_or(&[][..], |ledger| &ledger.thefts);
-        let place = thefts.iter().position(|theft| theft.actor.as_ref() == Some(&actor));
-        let before = place.map(|place| thefts[place].clone());
+        let index = thefts.iter().position(|theft| theft.actor.as_ref() == Some(&actor));
+        let before = index.map(|index| thefts[index].clone());
         let has_cause = !unusual.is_empty() || !refused.is_empty();
+        // The sums stay, so an author that finds no room raises its alarm with its first read after another was closed.
         if before.is_none() && (!has_cause || thefts.len() >= SUSPECTS_MAX) {
             return Ok(());
         }
@@ -148,10 +152,10 @@ impl GuardLayer {
             readings.iter().for_each(|reading| read.add(reading.quantity()));
         } else if !unusual.is_empty() {
             describe_reads(&mut theft, row, now);
-            let place = quoted(format!("{tenant}/{}", theft.buckets.first().map_or("", String::as_str)));
-            let (bytes, since) =
-                (theft.read.unwrap_or_default().bytes, Timestamp::from_millis(theft.began_ms));
-            let detail = format!("{place}, {bytes} bytes, by {} since {since}", row.actor());
+            let path = quoted(format!("{tenant}/{}", theft.buckets.first().map_or("", String::as_str)));
+            let bytes = theft.read.unwrap_or_default().bytes;
+            let since = Timestamp::from_millis(theft.began_ms);
+            let detail = format!("{path}, {bytes} bytes, by {} since {since}", row.actor());
             self.record(tx, None, Act::new("mass-read", detail))?;
         }
         for reading in unusual {
@@ -170,8 +174,8 @@ impl GuardLayer {
         }
 
         if before.as_ref() != Some(&theft) {
-            self.change_ledger(tx, tenant, |ledger| match place {
-                Some(place) => ledger.thefts[place] = theft,
+            self.change_ledger(tx, tenant, |ledger| match index {
+                Some(index) => ledger.thefts[index] = theft,
                 None => ledger.thefts.push(theft),
             });
         }
@@ -195,7 +199,7 @@ impl GuardLayer {
             let watched = watched_in(row, reading.bucket, now);
             is_unusual = measure.add(watched, reading, now);
             // The allowed reads of a large bucket would raise the alarm of its tenant nevertheless.
-            if measure.allowed_percent(watched) > percent && !reading.is_new_address {
+            if measure.is_raised(watched) && !reading.is_new_address {
                 return is_unusual;
             }
         }
@@ -214,10 +218,10 @@ impl GuardLayer {
             // An operator who has stopped the credential takes the reads for a theft.
             let is_false_alarm = self.still_works(actor);
             for watched in &mut row.watched {
-                let peak_percent = std::mem::take(&mut watched.peak_percent);
+                let peak_bytes = std::mem::take(&mut watched.peak_bytes);
                 if is_false_alarm {
-                    watched.accepted_percent =
-                        watched.accepted_percent.max(peak_percent.saturating_mul(ACCEPTED_FACTOR));
+                    watched.accepted_bytes =
+                        watched.accepted_bytes.max(peak_bytes.saturating_mul(ACCEPTED_FACTOR));
                 }
                 watched.hours.clear();
                 watched.new_hours.clear();
@@ -257,9 +261,9 @@ fn describe_reads(theft: &mut Theft, row: &AuthorTraffic, now: Timestamp) {
         Vec::from_iter(row.watched.iter().map(|watched| (ledger::sum(&watched.hours, now).bytes, watched)));
     buckets.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
     let is_scattered =
-        buckets.iter().all(|(_, watched)| watched.bucket.is_empty() || watched.peak_percent == 0);
+        buckets.iter().all(|(_, watched)| watched.bucket.is_empty() || watched.peak_bytes == 0);
     for (bytes, watched) in buckets {
-        if watched.peak_percent > 0 || (is_scattered && bytes > 0) {
+        if watched.peak_bytes > 0 || (is_scattered && bytes > 0) {
             add_name(&mut theft.buckets, &watched.bucket);
         }
     }

@@ -92,7 +92,8 @@ impl GuardLayer {
     /// Counts reads for the limit of a key, and suspends the key if they exceed it. Returns whether it has done that.
     fn count_reads_of_key(&mut self, tx: &mut Tx<'_>, id: &str, read: Quantity) -> Result<bool> {
         let Some(key) = self.access_key_rows().get(id) else { return Ok(false) };
-        let (bytes_max, now) = (key.read_bytes_max, tx.now);
+        let bytes_max = key.read_bytes_max;
+        let now = tx.now;
         if bytes_max == 0 || read.bytes == 0 || key.suspended_ms != 0 {
             return Ok(false);
         }

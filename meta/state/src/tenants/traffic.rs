@@ -15,7 +15,7 @@ use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError};
 use proto::limits::{DAY_MS, HOUR_MS};
 use proto::network::Network;
-use proto::traffic::{AUTHOR_DAYS, AUTHOR_HOURS, TENANT_DAYS};
+use proto::traffic::{AUTHOR_DAYS, AUTHOR_HOURS, AddressState, TENANT_DAYS};
 use proto::wire::{self, AuthorTraffic, ClientAddress, Traffic, TrafficPeriod};
 use proto::{ErrorCode, Level, Timestamp};
 
@@ -129,7 +129,7 @@ pub(crate) fn note_address(row: &mut AuthorTraffic, now_ms: u64, address: &str, 
     let network = address.parse::<IpAddr>().ok().map(Network::around);
     let is_refused = traffic.refusals > 0;
     let mut entry = match row.addresses.iter().position(|known| known.network() == network) {
-        Some(place) => row.addresses.remove(place),
+        Some(index) => row.addresses.remove(index),
         None => {
             let first_ms = row.author.as_ref().map_or(now_ms, |author| author.first_ms);
             let is_accepted = !is_refused && now_ms.saturating_sub(first_ms) < DAY_MS;
@@ -147,7 +147,7 @@ pub(crate) fn note_address(row: &mut AuthorTraffic, now_ms: u64, address: &str, 
     row.addresses.retain(|known| now_ms.saturating_sub(known.last_ms) < AUTHOR_DAYS * DAY_MS);
     if row.addresses.len() >= ADDRESSES_MAX {
         // A thief with many addresses must not push out those of the key's programs.
-        let oldest_new = row.addresses.iter().position(|known| known.is_refused || known.is_new(now_ms));
+        let oldest_new = row.addresses.iter().position(|known| known.state(now_ms) != AddressState::Usual);
         row.addresses.remove(oldest_new.unwrap_or(0));
     }
     row.addresses.push(entry);

@@ -59,7 +59,8 @@ impl Cluster {
     }
 
     fn traffic(&self) -> wire::GetTrafficReply {
-        let (get, now) = (message!(GetTraffic, tenant: "t"), Timestamp::from_millis(self.now_ms));
+        let get = message!(GetTraffic, tenant: "t");
+        let now = Timestamp::from_millis(self.now_ms);
         traffic::get(&self.state, &self.pending.over(&self.kv), &get, now).unwrap()
     }
 }
@@ -128,6 +129,49 @@ fn only_a_false_alarm_raises_the_threshold() {
         cluster.fetch(key, OFFICE, 20 * GIB);
     }
     assert_eq!(cluster.thieves(), ["THIEF"]);
+}
+
+/// Reads that were accepted while the bucket was nearly empty do not hide a copy of the grown bucket.
+#[test]
+fn accepted_reads_do_not_grow_with_the_bucket() {
+    let mut cluster = Cluster::with_authors();
+    cluster.store("first", 1 << 20);
+    cluster.fetch("NIGHTLY", OFFICE, GIB);
+    assert_eq!(cluster.thieves(), ["NIGHTLY"]);
+    cluster.close_theft("NIGHTLY");
+    for number in 0..160 {
+        cluster.store(&number.to_string(), GIB / 8);
+    }
+    cluster.fetch("NIGHTLY", OFFICE, 2 * GIB);
+    assert_eq!(cluster.thieves(), [""; 0]);
+    cluster.fetch("NIGHTLY", OFFICE, GIB);
+    assert_eq!(cluster.thieves(), ["NIGHTLY"]);
+}
+
+/// A thief whose alarm finds no room is named as soon as there is some.
+#[test]
+fn a_further_thief_waits_for_room() {
+    let mut cluster = Cluster::with_readers();
+    let refused = wire::Traffic { refusals: 1, ..Default::default() };
+    let others =
+        (0..proto::limits::SUSPECTS_MAX).map(|number| entry(&format!("K{number}"), "", ABROAD, refused));
+    cluster.note_traffic(cluster.now_ms, others.collect());
+    cluster.fetch("THIEF", OFFICE, 3 * GIB);
+    assert_eq!(cluster.thieves().len(), proto::limits::SUSPECTS_MAX);
+    cluster.close_theft("K0");
+    cluster.fetch("THIEF", OFFICE, 1);
+    assert_eq!(cluster.thieves().last().unwrap(), "THIEF");
+}
+
+/// A freeze lets a thief read, so the freeze of all tenants must not stop the records.
+#[test]
+fn a_freeze_of_all_spares_the_records() {
+    let mut cluster = Cluster::with_authors();
+    send!(cluster, CreateTenant, tenant: proto::traffic::RECORDS_TENANT);
+    send!(cluster, Freeze, tenant: "");
+    let is_frozen = |tenant| cluster.state.ledger(tenant).is_some_and(|ledger| ledger.frozen.is_some());
+    assert!(is_frozen("t"));
+    assert!(!is_frozen(proto::traffic::RECORDS_TENANT));
 }
 
 /// The limit holds for 24 hours, and a resumed key begins at zero.

@@ -71,6 +71,17 @@ impl Gateways {
         program::run(&mut python).ok();
     }
 
+    /// `health` names the released gateway, which counts no reads, until it is upgraded.
+    pub(super) async fn follow_advice_to_upgrade(&self, cluster: &TestCluster) {
+        let is_named = || cluster.run("health").out.contains("GATEWAY_OLD");
+        // An idle gateway of 0.2 sends nothing.
+        self.exchange();
+        eventually("health names the old gateway", async || is_named().then_some(())).await;
+        cluster.stop("s3-1");
+        cluster.spawn("s3-1");
+        eventually("health names it no longer", async || (!is_named()).then_some(())).await;
+    }
+
     /// Debian's Python with these tests, isolated from the settings of the machine.
     fn python(&self, tests: &str) -> Command {
         let mut python = Command::new("/usr/bin/python3");

@@ -116,6 +116,7 @@ async fn upgrade(release: &str, route: Route) {
     use_gateways();
     if let Some((gateways, _)) = &s3 {
         gateways.refuse_bound_keys(&cluster);
+        gateways.follow_advice_to_upgrade(&cluster).await;
     }
     let bucket = cluster.bucket().await;
     ledger.check(&bucket, "after the upgrade").await;

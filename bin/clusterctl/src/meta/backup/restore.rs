@@ -294,7 +294,7 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
         format!("cluster  {}", hex(&totals.cluster_id)),
         format!("state    of {}: {}, {}", time(time_ms), count(totals.objects, "object"), size(totals.object_bytes)),
         format!("members  {}", members.join(" ")),
-        "lost     every later change: puts, deletes, locks, access keys, revocations, freezes, removals of tenants and audit log records".to_owned(),
+        "lost     every later change: puts, deletes, locks, access keys, revocations, freezes, removals of tenants, counted traffic and audit log records".to_owned(),
         match losses.extents {
             0 => "         no newer extent was found in the groups that this state knows; objects of up to 4 KiB leave no trace there".to_owned(),
             extents => format!(

@@ -4,15 +4,15 @@
 //! no networks. So the bound key is a new one.
 
 use ::s3::access_keys;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use client::Cluster;
 use os::Host;
 use os::rng::OsRng;
+use proto::traffic::AddressState;
 use proto::wire::{self, AccessKey};
-use proto::{ErrorCode, Failure};
 use serde::Serialize;
 
-use super::{Added, limits_text};
+use super::{Added, find, limits_text};
 use crate::shared::key_file::KeyFile;
 use crate::shared::output::{note, table, time};
 use crate::shared::session::Session;
@@ -35,11 +35,10 @@ struct ProposalJson {
 }
 
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
-    let (cluster, id) = (session.connect().await?, &arguments.id);
-    let listed = cluster.admin().sealed_access_keys().await?.into_iter().find(|key| key.id == *id);
-    let missing = format!("there is no access key {id}: see `clusterctl s3 key ls`");
-    let old = listed.ok_or_else(|| Failure::new(ErrorCode::NoSuchAccessKey, missing))?;
-    traffic::days(&cluster, &old.tenant, "a binding to networks").await?;
+    let cluster = session.connect().await?;
+    let id = &arguments.id;
+    let old = find(cluster.admin().sealed_access_keys().await?, id)?;
+    traffic::require_level(&cluster, "a binding to networks").await?;
     if arguments.from.is_empty() {
         return propose(session, &cluster, &old).await;
     }
@@ -51,10 +50,10 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         "access key {id} has expired: make a new one with `clusterctl s3 key add --from NETWORK`"
     );
     // The new seal vouches for the rights, so they must not be an invention of the metadata server.
-    KeyFile::configured(session)?.ring.open_secret(&old)?;
-    let limits =
-        cluster.admin().access_keys(Some(&old.tenant.parse()?)).await?.into_iter().find(|key| key.id == *id);
-    let limits = limits.unwrap_or_default();
+    let file = KeyFile::configured(session)?;
+    file.ring.open_secret(&old)?;
+    // Only the listing without secrets has the limits.
+    let limits = find(cluster.admin().access_keys(Some(&old.tenant.parse()?)).await?, id)?;
 
     let (new_id, secret) = access_keys::random(&OsRng::new());
     let AccessKey { tenant, description, grants, expires_ms, .. } = old;
@@ -67,29 +66,29 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         networks,
         ..Default::default()
     };
-    let added = Added::submit(session, new, secret).await?;
+    let added = Added::submit(session, &file, new, secret).await?;
+    let has_limits = limits.limit.is_some() || limits.read_bytes_max != 0;
+    if has_limits && !added.waits() {
+        // Nobody learns the secret before the key has its limits, so it cannot be used without them.
+        let set = wire::SetAccessKey {
+            id: new_id.clone(),
+            limit: limits.limit,
+            read_bytes_max: Some(limits.read_bytes_max),
+            ..Default::default()
+        };
+        cluster.admin().set_access_key(set).await.with_context(|| {
+            format!("the new key has not got its limits: type `clusterctl s3 key rm {new_id}`, and repeat this command")
+        })?;
+    }
     let then =
         format!("\nenter the new key in the program, and then remove the old one: clusterctl s3 key rm {id}");
     added.print(session, &then);
-
-    if limits.limit.is_some() || limits.read_bytes_max != 0 {
-        if added.waits() {
-            note(&format!(
-                "after the approval, give it the limits of {id}: {}; see `clusterctl s3 key limit`",
-                limits_text(&limits)
-            ));
-        } else {
-            let (limit, read_bytes_max) = (limits.limit, Some(limits.read_bytes_max));
-            cluster
-                .admin()
-                .set_access_key(wire::SetAccessKey {
-                    id: new_id,
-                    limit,
-                    read_bytes_max,
-                    ..Default::default()
-                })
-                .await?;
-        }
+    if has_limits && added.waits() {
+        note(&format!(
+            "the new key will have no limits: after the approval, and before you hand it out, give it those of {id} ({}) with \
+             `clusterctl s3 key limit {new_id}`",
+            limits_text(&limits)
+        ));
     }
     added.outcome()
 }
@@ -102,10 +101,10 @@ async fn propose(session: &Session, cluster: &Cluster<Host>, key: &AccessKey) ->
     let (id, json) = (&key.id, ProposalJson { id: key.id.clone(), proposed });
     session.format.print(&json, || {
         let row = |address: &wire::ClientAddress| {
-            let remark = match (address.is_refused, address.is_new(traffic.now_ms)) {
-                (true, _) => "refused",
-                (false, true) => "new: make sure that it is no thief",
-                (false, false) => "",
+            let remark = match address.state(traffic.now_ms) {
+                AddressState::Refused => "refused",
+                AddressState::New => "new: make sure that it is no thief",
+                AddressState::Usual => "",
             };
             vec![address.address.clone(), time(address.first_ms), time(address.last_ms), remark.to_owned()]
         };

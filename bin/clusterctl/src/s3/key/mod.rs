@@ -133,6 +133,13 @@ pub(super) async fn run(session: &Session, command: KeyCommand) -> anyhow::Resul
     }
 }
 
+fn find(keys: Vec<AccessKey>, id: &str) -> Result<AccessKey, Failure> {
+    keys.into_iter().find(|key| key.id == id).ok_or_else(|| {
+        let text = format!("there is no access key {id}: see `clusterctl s3 key ls`");
+        Failure::new(ErrorCode::NoSuchAccessKey, text)
+    })
+}
+
 async fn remove(session: &Session, id: &str) -> anyhow::Result<()> {
     session.admin().await?.delete_access_key(id).await?;
     session
@@ -150,7 +157,7 @@ struct RemovedJson {
 
 async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
     let config = session.s3()?;
-    KeyFile::read(&config.sealing_key)?;
+    let file = KeyFile::read(&config.sealing_key)?;
     let networks = access_keys::networks(&new.from)?;
     ensure!(new.from.is_empty() || !networks.is_empty(), "--from names no network");
     let rng = OsRng::new();
@@ -200,21 +207,19 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
         end.context("--days is too large: use --days 0 for a key that never expires")?
     };
     if !networks.is_empty() {
-        traffic::days(&cluster, &tenant, "--from").await?;
+        traffic::require_level(&cluster, "--from").await?;
     }
     let description = new.description.clone();
     let key =
         AccessKey { id: id.clone(), tenant, grants, description, expires_ms, networks, ..Default::default() };
-    let added = Added::submit(session, key, secret.clone()).await?;
+    let added = Added::submit(session, &file, key, secret.clone()).await?;
     added.print(session, &lines(&config, &id, &secret, new));
-    if !added.waits() && super::records::settings(&cluster).await.is_ok_and(|bucket| bucket.is_none()) {
-        let tenant = &added.key.tenant;
-        if traffic::days(&cluster, tenant, "").await.is_ok() {
-            note(&format!(
-                "if a key is stolen, nothing will tell what it has read; to record that: {}",
-                super::records::SWITCH_ON
-            ));
-        }
+    // The key exists by now, so an error must not fail the command.
+    if !added.waits() && super::records::could_be_on(&cluster).await.unwrap_or(false) {
+        note(&format!(
+            "if a key is stolen, nothing will tell what it has read; to record that: {}",
+            super::records::SWITCH_ON
+        ));
     }
     added.outcome()
 }
@@ -229,12 +234,17 @@ pub(super) struct Added {
 
 impl Added {
     /// Seals the secret, and adds the key.
-    pub(super) async fn submit(session: &Session, key: AccessKey, secret: String) -> anyhow::Result<Self> {
-        let (config, cluster) = (session.s3()?, session.connect().await?);
-        let ring = KeyFile::read(&config.sealing_key)?.ring;
-        let key = access_keys::seal(&cluster, &ring, key, &secret).await?;
+    pub(super) async fn submit(
+        session: &Session,
+        file: &KeyFile,
+        key: AccessKey,
+        secret: String,
+    ) -> anyhow::Result<Self> {
+        let config = session.s3()?;
+        let cluster = session.connect().await?;
+        let key = access_keys::seal(&cluster, &file.ring, key, &secret).await?;
         anyhow::ensure!(
-            !session.is_operator() || !keys::rotation::is_foreign(&cluster, &ring).await?,
+            !session.is_operator() || !keys::rotation::is_foreign(&cluster, &file.ring).await?,
             "no running gateway has a sealing key of {}, so none would accept the access key: use the gateways' file",
             config.sealing_key.display()
         );
@@ -439,9 +449,7 @@ async fn limit_key(
     read_bytes: Option<Limit<TypedSize>>,
 ) -> anyhow::Result<()> {
     let admin = session.admin().await?;
-    let key = admin.access_keys(None).await?.into_iter().find(|key| key.id == id);
-    let missing = format!("there is no access key {id}: see `clusterctl s3 key ls`");
-    let key = key.ok_or_else(|| Failure::new(ErrorCode::NoSuchAccessKey, missing))?;
+    let key = find(admin.access_keys(None).await?, id)?;
     let present = key.limit;
     let suspends =
         then.map_or(present.is_none_or(|limit| limit.suspends), |then| then == Consequence::Suspend);
@@ -461,7 +469,7 @@ async fn limit_key(
             bytes != Some(0),
             "a key that may read nothing needs no limit: suspend it, or give --read-bytes a larger size"
         );
-        traffic::days(&session.connect().await?, &key.tenant, "--read-bytes").await?;
+        traffic::require_level(&session.connect().await?, "--read-bytes").await?;
         set.read_bytes_max = Some(bytes.unwrap_or(0));
     }
     let read_bytes_max = Some(set.read_bytes_max.unwrap_or(key.read_bytes_max)).filter(|max| *max != 0);

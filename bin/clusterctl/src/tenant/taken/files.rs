@@ -99,8 +99,15 @@ pub(super) fn gap_text(gap: &Gap, l: Language) -> String {
                 "une passerelle qui n’enregistrait pas de traces a servi cette clé",
             )
             .to_owned(),
+        Cause::TenantRemoved => l
+            .pick(
+                "the tenant was removed, so it is not known whether all gateways stored records",
+                "la collectivité a été supprimée\u{a0}: on ne sait plus si toutes les passerelles enregistraient des traces",
+            )
+            .to_owned(),
     };
-    let (from, until) = (utc(gap.time_ms.start), utc(gap.time_ms.end.next_multiple_of(1000)));
+    let from = utc(gap.time_ms.start);
+    let until = utc(gap.time_ms.end.next_multiple_of(1000));
     l.pick(format!("{from} to {until} UTC: {cause}"), format!("du {from} au {until} UTC\u{a0}: {cause}"))
 }
 
@@ -136,8 +143,10 @@ fn section(title: &str, lines: Vec<String>) -> String {
 }
 
 fn amount(total: &Total, l: Language) -> String {
-    let (files, size) = (l.count(total.objects, "file", "fichier"), l.size(total.bytes));
-    let (first, last) = (utc(total.first_ms), utc(total.last_ms));
+    let files = l.count(total.objects, "file", "fichier");
+    let size = l.size(total.bytes);
+    let first = utc(total.first_ms);
+    let last = utc(total.last_ms);
     l.pick(
         format!("{files}, {size}, from {first} to {last} UTC"),
         format!("{files}, {size}, du {first} au {last} UTC"),
@@ -153,7 +162,8 @@ fn facts(report: &Report, l: Language) -> String {
     if !author.description.is_empty() {
         key += &format!(" ({})", quoted(&author.description));
     }
-    let (since, until) = (utc(search.time_ms.start), utc(search.time_ms.end));
+    let since = utc(search.time_ms.start);
+    let until = utc(search.time_ms.end);
     let period = l.pick(format!("{since} to {until} UTC"), format!("du {since} au {until} UTC"));
     let mut lines = vec![
         line("Organisation", "Collectivité", search.tenant.to_string()),

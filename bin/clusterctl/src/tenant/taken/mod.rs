@@ -20,7 +20,7 @@ use serde::Serialize;
 
 use crate::shared::arguments::parse_time;
 use crate::shared::exit::EXIT_IN_DOUBT;
-use crate::shared::key_file::KeyFile;
+use crate::shared::key_file::OptionalRing;
 use crate::shared::new_file::{self, Finished};
 use crate::shared::output::{count, exact_time, labelled, size, table, time};
 use crate::shared::progress::spinner;
@@ -57,6 +57,8 @@ pub(crate) struct Arguments {
     /// The language of both files. A French table has semicolons.
     #[arg(long, value_enum, default_value = "en")]
     language: LanguageName,
+    #[command(flatten)]
+    ring: OptionalRing,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -98,7 +100,8 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
 
     let (known, may_have_published) = look_up(&cluster, arguments, &time_ms).await?;
     let unknown = wire::Author { actor: Some(wire::Actor::of_key(&arguments.by)), ..Default::default() };
-    let (is_known, author) = (known.is_some(), known.unwrap_or(unknown));
+    let is_known = known.is_some();
+    let author = known.unwrap_or(unknown);
     let access_key = author.actor().access_key;
     ensure!(
         !access_key.is_empty(),
@@ -109,8 +112,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         Search { tenant: arguments.name.clone(), access_key, time_ms, networks: arguments.from.clone() };
 
     // The records are encrypted only where operators require that, and a random key then says so in the error.
-    let ring = KeyFile::configured(session)
-        .map_or_else(|_| SealingKeyRing::generate(&OsRng::new()), |file| file.ring);
+    let ring = arguments.ring.read(session)?.unwrap_or_else(|| SealingKeyRing::generate(&OsRng::new()));
     let progress = spinner("reading the records");
     let tell = |time_ms, awaited: &[String]| match awaited {
         [] => progress.set_message(format!("reading the records of {}", time(time_ms))),
@@ -149,12 +151,11 @@ async fn look_up(
     arguments: &Arguments,
     time_ms: &std::ops::Range<u64>,
 ) -> anyhow::Result<(Option<wire::Author>, bool)> {
-    let (admin, name) = (cluster.admin(), &arguments.name);
+    let admin = cluster.admin();
+    let name = &arguments.name;
     // The records outlive their tenant.
-    let (history, keys) = match admin.history(name, time_ms.start).await {
-        Err(error) if error.code() == Some(ErrorCode::NoSuchTenant) => Default::default(),
-        history => (history?, admin.access_keys(Some(name)).await.unwrap_or_default()),
-    };
+    let history = unless_removed(admin.history(name, time_ms.start).await)?;
+    let keys = unless_removed(admin.access_keys(Some(name)).await)?;
     let of_key = |key: wire::AccessKey| wire::Author {
         actor: Some(wire::Actor::of_key(&key.id)),
         description: key.description,
@@ -171,6 +172,14 @@ async fn look_up(
     let mut own =
         history.activity.iter().filter(|hour| hour.actor == author.actor && hour.first_ms <= time_ms.end);
     Ok((Some(author.clone()), own.any(|hour| hour.acls > 0 || hour.first_weakening_ms != 0)))
+}
+
+/// An empty answer in place of the error that the tenant does not exist.
+fn unless_removed<T: Default>(answer: Result<T, client::Error>) -> Result<T, client::Error> {
+    match answer {
+        Err(error) if error.code() == Some(ErrorCode::NoSuchTenant) => Ok(T::default()),
+        answer => answer,
+    }
 }
 
 /// Both files name people's documents and addresses, so only their owner can read them.
@@ -276,6 +285,7 @@ impl Report {
                 Cause::Hole(gateway) => ("hole", Some(gateway.clone())),
                 Cause::End(gateway) => ("end", Some(gateway.clone())),
                 Cause::Unrecorded => ("unrecorded", None),
+                Cause::TenantRemoved => ("tenant-removed", None),
             };
             GapJson { from_ms: time_ms.start, until_ms: time_ms.end, cause, gateway }
         };
