@@ -233,12 +233,14 @@ async fn ask_to_register<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
 /// Sends heartbeats until the node has to register again.
 async fn beat<E: DaemonEnv>(node: &Node<E>) -> Stopped {
     let clock = node.env.clock();
-    let mut silent = false;
+    // The causes that were logged since the last answer. A server that was down may come back as one of another cluster.
+    let mut logged = Vec::new();
     loop {
         let next = clock.now().after(node.options.heartbeat);
         match beat_once(node).await {
             Ok(()) => {
-                if std::mem::take(&mut silent) {
+                if !logged.is_empty() {
+                    logged.clear();
                     info!("heartbeats arrive again");
                 }
             }
@@ -246,9 +248,9 @@ async fn beat<E: DaemonEnv>(node: &Node<E>) -> Stopped {
                 warn!(error = %failure, "the metadata service does not know this process");
                 return Stopped::Register;
             }
-            Err(failure) if !silent => {
+            Err(failure) if !logged.contains(&failure.code) => {
                 warn!(error = %failure, "heartbeats do not arrive");
-                silent = true;
+                logged.push(failure.code);
             }
             Err(failure) => debug!(error = %failure, "heartbeat lost"),
         }

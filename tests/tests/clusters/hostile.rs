@@ -627,6 +627,9 @@ async fn data_of_another_cluster_is_refused() {
     let aside = cluster.path().join("meta-1/aside");
     fs::rename(&data, &aside).expect("moved");
     copy(&kept.path().join("data"), &data);
+    // The first reason in the node's log must not hide the second.
+    let has_noticed = || cluster.log_of("node-2").contains("heartbeats do not arrive");
+    tests::eventually("the node misses its server", async || has_noticed().then_some(())).await;
     cluster.start_again("meta-1");
     let start = Instant::now();
     while !cluster.log_of("node-2").contains("wrong-cluster") {
