@@ -146,10 +146,22 @@ async fn missing_expired_or_foreign(cluster: &TestCluster) {
             .await
             .expect("a valid certificate gets an answer");
         for paths in &invalid {
-            let error = call_unchecked(cluster, paths.as_ref(), call.clone()).await.expect_err("no answer");
-            assert!(error.to_string().contains("certificate"), "{paths:?}, {call:?}: {error}");
+            let error = refusal(cluster, paths.as_ref(), &call).await;
+            assert!(error.contains("certificate"), "{paths:?}, {call:?}: {error}");
         }
     }
+}
+
+/// The reason for which a call gets no answer. A client that misses the packet with the reason gets only a stateless reset, since
+/// the server has forgotten the connection by then. So such a call is made again.
+async fn refusal(cluster: &TestCluster, paths: Option<&CredentialPaths>, call: &Call) -> String {
+    for _ in 0..3 {
+        let error = call_unchecked(cluster, paths, call.clone()).await.expect_err("no answer");
+        if error.downcast_ref() != Some(&quinn::ConnectionError::Reset) {
+            return error.to_string();
+        }
+    }
+    "three resets without a reason".to_owned()
 }
 
 /// A tenant needs no grant at first. After the switch, only its own fresh grant for the extent opens a shard.
