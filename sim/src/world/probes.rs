@@ -212,7 +212,6 @@ pub const ALL: &[(&str, &str)] = &[
     ("a get asked for a range behind the end", "and was told so"),
     ("a get failed: too few shards in reach", "during faults that may be"),
     ("a get failed: another version took the key's place", "after its first bytes were given out"),
-    ("a get failed: a stripe did not come in time", "during faults that may be"),
     ("a get was given up half-way", "a client had seen enough"),
     ("an operation failed: the metadata service was not available", "during faults that may be"),
     ("a liar ordered false drops", "of committed extents"),
@@ -351,10 +350,6 @@ pub const ONLY_IN_TESTS: &[(&str, &str)] = &[
     ("a snapshot was dropped", "sim/tests/scenarios/rare.rs::a_damaged_snapshot_is_dropped"),
     ("a node was told to register again", "sim/tests/scenarios/rare.rs::a_node_follows_its_dead_successor"),
     ("a put failed: nothing moved", "sim/tests/scenarios/rare.rs::transfers_that_stand_still_end_in_time"),
-    (
-        "a get failed: a stripe did not come in time",
-        "sim/tests/scenarios/rare.rs::transfers_that_stand_still_end_in_time",
-    ),
     ("operators set cluster time back", "sim/tests/scenarios/rare.rs::operators_set_the_time_back"),
 ];
 

@@ -93,7 +93,8 @@ fn transfers_that_stand_still_end_in_time() {
         cluster.nodes().iter().for_each(|node| node.process.host().pause());
         let get = async { bucket.get(&key, GetOptions { timeout, range: None }).await?.next().await };
         let error = get.await.unwrap_err();
-        assert_eq!(outcome::of_get(&error).probe, "a get failed: a stripe did not come in time", "{error}");
+        // The reads have the deadline of their stripe, so they fail first, and the error names their nodes.
+        assert_eq!(outcome::of_get(&error).probe, "a get failed: too few shards in reach", "{error}");
         assert!(world.now() - began < 3 * SECOND, "{:?}", world.now() - began);
 
         cluster.nodes().iter().for_each(|node| node.process.host().resume());
