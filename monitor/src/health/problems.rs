@@ -805,13 +805,14 @@ mod tests {
         announced.upkeep.get_or_insert_default().node_limits = Some(limits);
         announced.disks[1].report.get_or_insert_default().smart =
             Some(wire::Smart { read_ms: u64::MAX, ..Default::default() });
+        let gateways = vec![wire::GatewayStatus { is_too_old: true, ..Default::default() }];
         for status in [
             troubled,
             undrilled,
             announced,
             held,
             crate::tests::mislabelled(),
-            wire::GetStatusReply { keys, ..status() },
+            wire::GetStatusReply { keys, gateways, ..status() },
         ] {
             let notices = crate::health::notices(&status, &crate::tests::towns());
             codes.extend(notices.iter().map(|notice| notice.code));
