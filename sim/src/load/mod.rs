@@ -40,7 +40,7 @@ use simhost::Death;
 pub use crate::history::verify;
 use crate::history::{Outcome, outcome};
 use crate::world::cluster::Cluster;
-use crate::world::process::lock;
+use crate::world::process::{Process, lock};
 use crate::world::verdict::Kind;
 pub(crate) use outcome::ledger_receipt;
 use running::Running;
@@ -75,8 +75,8 @@ pub fn start(cluster: &Arc<Cluster>) -> Load {
 impl Load {
     /// Ends the load, after the last fault has ended. No new operation begins. Waits until each operation has ended,
     /// its client has died, or its time limit has passed. Then reports all operations that took too long, and stops the
-    /// clients.
-    pub async fn end(self, cluster: &Arc<Cluster>) {
+    /// clients, except `spared`.
+    pub async fn end(self, cluster: &Arc<Cluster>, spared: Option<&Process>) {
         let workload = self.0;
         workload.is_ending.store(true, Ordering::Relaxed);
         let since = workload.world.now();
@@ -87,8 +87,8 @@ impl Load {
         for text in too_long {
             cluster.findings.report(&workload.world, Kind::Liveness, OPERATIONS_END, text);
         }
-        // A killed gateway may lose counts, and that excuse would hide every report that the cluster has lost.
-        for client in cluster.clients().iter().filter(|client| client.host().name() != theft::HOST) {
+        let spared = spared.map(|process| process.host().id());
+        for client in cluster.clients().iter().filter(|client| Some(client.host().id()) != spared) {
             client.want(false);
             client.kill(Death::Process, Duration::ZERO);
         }

@@ -23,8 +23,6 @@ use crate::world::verdict::{Checked, Kind};
 
 /// The name of this checker in [`crate::checkers::TABLE`].
 pub(crate) const NAME: &str = "traffic";
-/// The machine of the gateway.
-pub(super) const HOST: &str = "s3-thief";
 const KEY: &str = "CADOLETHIEF";
 const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 66));
 /// The bytes that the gateway may send before they are counted. Objects are small here, and so is this number.
@@ -37,8 +35,14 @@ const PAUSE_MS_MAX: u64 = 800;
 const REPORTED_WITHIN: Duration = Duration::from_secs(120);
 const SECOND: Duration = Duration::from_secs(1);
 
+/// The intruder with his gateway.
+pub(crate) struct Theft {
+    thief: Arc<Thief>,
+    gateway: Process,
+}
+
 /// The intruder, and the truth about his reads.
-pub(crate) struct Thief {
+struct Thief {
     host: Host,
     draws: Stream,
     uncounted_bytes_max: u64,
@@ -58,14 +62,14 @@ struct Sent {
 }
 
 /// Starts the gateway's machine, if the plan has a thief.
-pub(crate) fn start(cluster: &Arc<Cluster>) -> Option<Arc<Thief>> {
+pub(crate) fn start(cluster: &Arc<Cluster>) -> Option<Theft> {
     if !cluster.plan.focus.has_thief {
         return None;
     }
     let draws = cluster.world.stream("thief");
     let uncounted_bytes_max = draws.between(UNCOUNTED_BYTES.0, UNCOUNTED_BYTES.1);
     let limit = draws.chance(LIMIT_PPM).then(|| draws.between(1, 3 * uncounted_bytes_max));
-    let host = gateway::add_host(cluster, HOST);
+    let host = gateway::add_host(cluster, "s3-thief");
     let (has_key, is_over, sent) = Default::default();
     let thief =
         Arc::new(Thief { host: host.clone(), draws, uncounted_bytes_max, limit, has_key, is_over, sent });
@@ -74,12 +78,32 @@ pub(crate) fn start(cluster: &Arc<Cluster>) -> Option<Arc<Thief>> {
     // The cluster owns the process, so the process has only a weak reference to the cluster.
     let weak = Arc::downgrade(cluster);
     let shared = thief.clone();
-    cluster.add_client(Process::supervise(host, Level::NEWEST, move |env, _| {
+    let gateway = Process::supervise(host, Level::NEWEST, move |env, _| {
         if let Some(cluster) = weak.upgrade() {
             env.spawn().spawn("thief", shared.clone().steal(cluster, env.clone()));
         }
-    }));
-    Some(thief)
+    });
+    cluster.add_client(gateway.clone());
+    Some(Theft { thief, gateway })
+}
+
+impl Theft {
+    /// Begins no further get. Returns the gateway, which has to run until the check. A killed gateway may lose counts, and that excuse
+    /// would hide every report that the cluster has lost.
+    pub(crate) fn end(&self) -> &Process {
+        self.thief.is_over.store(true, Ordering::Relaxed);
+        &self.gateway
+    }
+
+    /// Compares the cluster's count with the truth, after the faults. The gateway ends then.
+    pub(crate) async fn check(&self, cluster: &Cluster) {
+        let compare = async || self.thief.compare(cluster).await;
+        if let Err(error) = cluster.persist(REPORTED_WITHIN, SECOND, compare).await {
+            cluster.findings.report(&cluster.world, Kind::Correctness, NAME, error.to_string());
+        }
+        self.gateway.want(false);
+        self.gateway.kill(simhost::Death::Process, Duration::ZERO);
+    }
 }
 
 impl Thief {
@@ -143,24 +167,6 @@ impl Thief {
             sent.piece_bytes_max = sent.piece_bytes_max.max(piece.len() as u64);
         }
         Ok(())
-    }
-
-    /// Begins no further get.
-    pub(crate) fn end(&self) {
-        self.is_over.store(true, Ordering::Relaxed);
-    }
-
-    /// Compares the cluster's count with the truth, after the faults. The gateway ends then.
-    pub(crate) async fn check(&self, cluster: &Cluster) {
-        if let Err(error) =
-            cluster.persist(REPORTED_WITHIN, SECOND, async || self.compare(cluster).await).await
-        {
-            cluster.findings.report(&cluster.world, Kind::Correctness, NAME, error.to_string());
-        }
-        for client in cluster.clients().iter().filter(|client| client.host().name() == HOST) {
-            client.want(false);
-            client.kill(simhost::Death::Process, Duration::ZERO);
-        }
     }
 
     /// Fails while the count is too low, since a report may still come.

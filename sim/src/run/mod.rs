@@ -213,7 +213,7 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
     }
     let load = plan.has(FaultClass::Clients).then(|| load::start(cluster));
     let gateway = gateway::start(cluster);
-    let thief = load::theft::start(cluster);
+    let theft = load::theft::start(cluster);
     if plan.has(FaultClass::Greedy) {
         greedy::start(cluster);
     }
@@ -226,9 +226,9 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
         world.event(None, "phase", &[3], || "calm".to_owned());
         faults::calm(cluster).await;
         gateway.end();
-        thief.iter().for_each(|thief| thief.end());
-        OptionFuture::from(load.map(|load| load.end(cluster))).await;
-        OptionFuture::from(thief.as_ref().map(|thief| thief.check(cluster))).await;
+        let spared = theft.as_ref().map(load::theft::Theft::end);
+        OptionFuture::from(load.map(|load| load.end(cluster, spared))).await;
+        OptionFuture::from(theft.as_ref().map(|theft| theft.check(cluster))).await;
     };
     let (.., backup) = tokio::join!(
         biased;

@@ -86,7 +86,7 @@ pub fn measure(seed: u64, pause_max: Duration, breakdown: bool) -> String {
     let ended = world.run(MEASURED + Duration::from_secs(600), async {
         let load = load::start(&cluster);
         world.sleep(MEASURED).await;
-        load.end(&cluster).await;
+        load.end(&cluster, None).await;
     });
     let waited = real_time() - began;
     let on_core = began_core.and_then(|began| core_time()?.checked_sub(began));

@@ -67,7 +67,7 @@ fn a_deposed_leader_lets_nodes_go() {
         world.sleep(Duration::from_secs(60)).await;
         let load = load::start(cluster);
         world.sleep(Duration::from_secs(20)).await;
-        load.end(cluster).await;
+        load.end(cluster, None).await;
         let (operations, acknowledged) = load::counts(cluster);
         assert!(acknowledged > 100, "{acknowledged} of {operations}");
     });
@@ -272,7 +272,7 @@ fn nodes_need_no_restart() {
         disk.set_read_only(false);
         wait_for(cluster, "all disks serve again", |status| troubles(status).is_empty()).await;
         assert_eq!(lives(), before);
-        load.end(cluster).await;
+        load.end(cluster, None).await;
     });
 }
 
