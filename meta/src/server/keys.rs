@@ -58,10 +58,11 @@ impl<E: DaemonEnv> ServerState<E> {
 
     pub(super) async fn list_tenant_keys(&self, after: &str) -> Result<wire::ListTenantKeysReply, Failure> {
         let page = self.read_linearized(|state| queries::list(state, after, self.options.page_bytes)).await?;
+        let level = self.read_local(|state| state.level());
         let mut leader_state = self.leader_state(self.raft.leadership().term);
         let now = self.env.clock().now();
         Ok(wire::ListTenantKeysReply {
-            gateways: leader_state.key_reports.list(&gateways(&leader_state, now), now),
+            gateways: leader_state.key_reports.list(&gateways(&leader_state, level, now), now),
             listened_ms: leader_state.key_reports.listened_ms(now),
             ..page
         })

@@ -111,7 +111,7 @@ pub(super) struct LeaderState {
     pub(super) power: BTreeMap<NodeId, Option<wire::Power>>,
     /// The time of the last call of each gateway.
     pub(super) gateways: BTreeMap<Identity, Monotonic>,
-    /// The same, but only of processes that are too old to count traffic. Several processes may have one certificate.
+    /// The time of each gateway's last call from a process that is too old to count traffic. Several processes may have one certificate.
     pub(super) old_gateways: BTreeMap<Identity, Monotonic>,
     pub(super) key_reports: KeyReports,
     pub(super) key_requests: KeyRequests,

@@ -81,10 +81,7 @@ impl<E: DaemonEnv> ServerState<E> {
             add_heartbeat(&self.leader_state(term), self.env.clock().now(), node, status);
         }
         let leader_state = self.leader_state(term);
-        reply.gateways = gateways(&leader_state, self.env.clock().now());
-        if state.level() < proto::Level::TRAFFIC {
-            reply.gateways.iter_mut().for_each(|gateway| gateway.is_too_old = false);
-        }
+        reply.gateways = gateways(&leader_state, state.level(), self.env.clock().now());
         if let Some(keys) = &mut reply.keys {
             keys.gateways_behind =
                 leader_state.key_reports.lacking(state.sealing().current, self.env.clock().now());
@@ -103,12 +100,18 @@ impl<E: DaemonEnv> ServerState<E> {
 const OLD_GATEWAY_KEPT_FOR: Duration = Duration::from_secs(20);
 
 /// A gateway that has been silent for a day was probably removed.
-pub(super) fn gateways(leader_state: &LeaderState, now: Monotonic) -> Vec<wire::GatewayStatus> {
+pub(super) fn gateways(
+    leader_state: &LeaderState,
+    level: proto::Level,
+    now: Monotonic,
+) -> Vec<wire::GatewayStatus> {
     let status = |(gateway, heard): (&Identity, &Monotonic)| {
         let heard_ms_ago = u64::try_from(now.since(*heard).as_millis()).ok().filter(|ms| *ms < DAY_MS)?;
         let Identity::Gateway(name) = gateway else { return None };
         let old_call = leader_state.old_gateways.get(gateway);
-        let is_too_old = old_call.is_some_and(|at| now.since(*at) < OLD_GATEWAY_KEPT_FOR);
+        let is_old = old_call.is_some_and(|at| now.since(*at) < OLD_GATEWAY_KEPT_FOR);
+        // Below this level, no gateway counts.
+        let is_too_old = is_old && level >= proto::Level::TRAFFIC;
         Some(wire::GatewayStatus { name: name.to_string(), heard_ms_ago, is_too_old })
     };
     leader_state.gateways.iter().filter_map(status).collect()

@@ -126,7 +126,7 @@ impl<'a> Page<'a> {
 
     /// Whether the cluster and the gateway let members restore files and change settings.
     pub(super) fn has_self_service(&self) -> bool {
-        self.overview.level >= Level::SELF_SERVICE.number()
+        self.has_level(Level::SELF_SERVICE)
     }
 
     /// The same as [`require_administrator`](Self::require_administrator), for a page that needs such a cluster.
@@ -137,15 +137,19 @@ impl<'a> Page<'a> {
 
     /// Whether the cluster knows the author of each change.
     pub(super) fn has_authors(&self) -> bool {
-        self.overview.level >= Level::AUTHORS.number()
+        self.has_level(Level::AUTHORS)
     }
 
     pub(super) fn has_traffic(&self) -> bool {
-        self.overview.level >= Level::TRAFFIC.number()
+        self.has_level(Level::TRAFFIC)
+    }
+
+    fn has_level(&self, level: Level) -> bool {
+        self.overview.level >= level.number()
     }
 
     pub(super) fn require_level(&self, level: Level) -> Result<(), Failure> {
-        if self.overview.level >= level.number() {
+        if self.has_level(level) {
             return Ok(());
         }
         Err(Failure::Refused(PortalProblem::Forbidden, PortalRefusal::needs_level(level).message))

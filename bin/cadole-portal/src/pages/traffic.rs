@@ -13,7 +13,7 @@ use proto::wire::{AuthorTraffic, GetTraffic, GetTrafficReply, Theft, Traffic, Tr
 use super::{Page, authors};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
-use crate::language::tr;
+use crate::language::{Language, tr};
 use crate::view::chart;
 use crate::view::elements::{Tone, badge, name, table};
 use crate::web::response::Outcome;
@@ -137,38 +137,45 @@ pub(super) fn alarm(page: &Page<'_>) -> Option<Markup> {
     if thefts.is_empty() {
         return None;
     }
-    let is_key = |theft: &Theft| !theft.author().actor().access_key.is_empty();
-    let has_key = thefts.iter().any(is_key);
-    let has_certificate = !thefts.iter().all(is_key);
     Some(html! {
         div.notice.(Tone::Bad) {
-            strong {
-                @if has_key { (l.pick("An access key may be stolen", "Une clé d’accès a peut-être été volée")) }
-                @else { (l.pick("A certificate may be stolen", "Un certificat a peut-être été volé")) }
-            }
-            ul { @for theft in thefts { li { (suspect(page, theft)) } } }
-            @if has_key {
-                p { (l.pick(
-                    "If you did not expect this, remove the key at once: a freeze does not stop downloads. Then ask support for the list of the files that were read.",
-                    "Si ce n’était pas prévu, supprimez la clé sans attendre : un gel n’arrête pas les téléchargements. Demandez ensuite à l’assistance la liste des fichiers lus.",
-                )) }
-            }
-            @if has_certificate {
-                p { (l.pick(
-                    "If you did not expect this, ask support at once to revoke the certificate: a freeze does not stop downloads.",
-                    "Si ce n’était pas prévu, demandez sans attendre à l’assistance de révoquer le certificat : un gel n’arrête pas les téléchargements.",
-                )) }
-            }
-            p { (l.pick(
-                "A theft of personal data has to be reported within 72 hours. If all is well, ask support to close the alarm.",
-                "Un vol de données personnelles doit être notifié sous 72 heures. Si tout est normal, demandez à l’assistance de clore l’alerte.",
-            )) }
+            (warning(l, thefts, &html! { @for theft in thefts { li { (suspect(page, theft)) } } }))
             div.row {
                 a href=(page.url("keys")) { (l.pick("See the access keys", "Voir les clés d’accès")) }
                 a href=(page.url("keys/traffic")) { (l.pick("See the traffic over time", "Voir l’évolution du trafic")) }
             }
         }
     })
+}
+
+/// The text around the list of suspects. A town removes a key itself, but only operators revoke a certificate.
+fn warning(l: Language, thefts: &[Theft], suspects: &Markup) -> Markup {
+    let is_key = |theft: &Theft| !theft.author().actor().access_key.is_empty();
+    let has_key = thefts.iter().any(is_key);
+    let has_certificate = !thefts.iter().all(is_key);
+    html! {
+        strong {
+            @if has_key { (l.pick("An access key may be stolen", "Une clé d’accès a peut-être été volée")) }
+            @else { (l.pick("A certificate may be stolen", "Un certificat a peut-être été volé")) }
+        }
+        ul { (suspects) }
+        @if has_key {
+            p { (l.pick(
+                "If you did not expect this, remove the key at once: a freeze does not stop downloads. Then ask support for the list of the files that were read.",
+                "Si ce n’était pas prévu, supprimez la clé sans attendre : un gel n’arrête pas les téléchargements. Demandez ensuite à l’assistance la liste des fichiers lus.",
+            )) }
+        }
+        @if has_certificate {
+            p { (l.pick(
+                "If you did not expect this, ask support at once to revoke the certificate: a freeze does not stop downloads.",
+                "Si ce n’était pas prévu, demandez sans attendre à l’assistance de révoquer le certificat : un gel n’arrête pas les téléchargements.",
+            )) }
+        }
+        p { (l.pick(
+            "A theft of personal data has to be reported within 72 hours. If all is well, ask support to close the alarm.",
+            "Un vol de données personnelles doit être notifié sous 72 heures. Si tout est normal, demandez à l’assistance de clore l’alerte.",
+        )) }
+    }
 }
 
 fn suspect(page: &Page<'_>, theft: &Theft) -> Markup {
@@ -189,5 +196,28 @@ fn suspect(page: &Page<'_>, theft: &Theft) -> Markup {
             }
             @if !theft.addresses.is_empty() { (l.pick("Addresses: ", "Adresses : ")) (name(&theft.addresses.join(", "))) "." }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::wire::Actor;
+
+    use super::*;
+
+    /// A town is never told to remove a key that it does not have, and a second suspect hides no advice.
+    #[test]
+    fn the_advice_fits_the_credential() {
+        let of = |actor| Theft { actor: Some(actor), ..Default::default() };
+        let key = of(Actor::of_key("K"));
+        let certificate =
+            of(Actor { identity: "tenant/dijon".into(), serial: "0a".into(), ..Default::default() });
+        let advises = |thefts: &[Theft]| {
+            let text = warning(Language::English, thefts, &html! {}).into_string();
+            ["remove the key", "revoke the certificate"].map(|advice| text.contains(advice))
+        };
+        assert_eq!(advises(std::slice::from_ref(&key)), [true, false]);
+        assert_eq!(advises(std::slice::from_ref(&certificate)), [false, true]);
+        assert_eq!(advises(&[key, certificate]), [true, true]);
     }
 }
