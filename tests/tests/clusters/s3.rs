@@ -54,6 +54,12 @@ impl S3 {
         program::run(self.command(words.next().expect("a program")).args(words)).ok()
     }
 
+    fn assert_no_alarm_for_theft(&self) {
+        for problem in self.cluster.problems() {
+            assert!(problem["code"] != "MASS_READ" && problem["code"] != "FOREIGN_ADDRESS", "{problem}");
+        }
+    }
+
     pub(crate) fn variable(&self, name: &str) -> &str {
         self.variables.get(name).expect("set")
     }
@@ -130,7 +136,9 @@ async fn stalled_clients_are_closed_and_slow_clients_are_served() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "nightly: it needs mc, s5cmd, the SDK for JavaScript, pgBackRest and HAProxy"]
 async fn more_programs_work() {
-    unit_tests(&S3::start().await, &["clients.Nightly", "proxies.HaProxy"]);
+    let s3 = S3::start().await;
+    unit_tests(&s3, &["clients.Nightly", "proxies.HaProxy"]);
+    s3.assert_no_alarm_for_theft();
 }
 
 /// An operator who types only the commands that the product prints undoes an attack with two keys, and keeps the honest work.
@@ -268,10 +276,11 @@ async fn tools_bring_back_what_they_stored() {
     same(&home.join("tree"), &home.join("restored/tree"));
     s3.run(&format!("{s3cmd} del --recursive --force s3://plain"));
     s3.run(&format!("{aws} s3 rb s3://plain"));
+    s3.assert_no_alarm_for_theft();
 }
 
 /// Restic prunes a tenth of its repository each night for a week. The threshold that the manual recommends raises no false alarm,
-/// and still notices the deletion of the repository.
+/// and still notices the deletion of the repository. A declared check reads all 5 GB, and raises none either.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "nightly: it stores 9 GB"]
 async fn a_week_of_restic_raises_no_alarm() {
@@ -298,11 +307,25 @@ async fn a_week_of_restic_raises_no_alarm() {
         let alarm = alarm();
         eprintln!("day {day}: {alarm}\n{}", s3.cluster.run("usage").ok().out);
         assert_eq!(alarm["raised"], false, "{alarm}");
+        s3.assert_no_alarm_for_theft();
         versions_max = alarm["lost"]["versions"].as_u64().expect("a count").max(versions_max);
         // This stands for the 24 hours after which the losses no longer count.
         s3.cluster.run("incident demo --close").ok();
     }
     assert!(versions_max >= proto::limits::ALARM_VERSIONS_MIN, "no threshold would have raised the alarm");
+
+    s3.cluster.run("bucket routine backup --checked").ok();
+    let read_bytes = || {
+        let usage = s3.cluster.json("usage --traffic demo");
+        let days = usage[0]["days"].as_array().expect("days");
+        days.iter().map(|day| day["read_bytes"].as_u64().expect("a number")).sum::<u64>()
+    };
+    let before = read_bytes();
+    restic("check --read-data");
+    eventually("the check is counted", async || (read_bytes() - before >= 400 * (12 << 20)).then_some(()))
+        .await;
+    s3.assert_no_alarm_for_theft();
+
     s3.run("rclone delete cadole:backup");
     assert_eq!(alarm()["raised"], true);
 }
