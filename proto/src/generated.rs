@@ -2232,6 +2232,17 @@ pub struct Upkeep {
     /// From level 5 on: the corrected times for the old shards of recodings.
     #[prost(message, repeated, tag = "8")]
     pub keep_old: ::prost::alloc::vec::Vec<KeepOldRow>,
+    /// From level 5 on: the times whose traffic a take-over or a restore has left behind, the oldest first.
+    #[prost(message, repeated, tag = "9")]
+    pub uncounted: ::prost::alloc::vec::Vec<UncountedTime>,
+}
+/// A time in which keys may have been used, and of which the cluster has no counts.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UncountedTime {
+    #[prost(uint64, tag = "1")]
+    pub from_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
 }
 /// Corrects the time for which a recoding keeps old shards, also after it has been cancelled.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6948,6 +6959,9 @@ pub struct GetTrafficReply {
     pub next: u64,
     #[prost(uint64, tag = "4")]
     pub now_ms: u64,
+    /// Only on the first page. The times neither overlap nor touch, and the oldest comes first.
+    #[prost(message, repeated, tag = "5")]
+    pub uncounted: ::prost::alloc::vec::Vec<UncountedTime>,
 }
 /// The content of an object in the bucket of records: all that one gateway process has sent to the holders of access keys in a period.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -7,7 +7,9 @@ use std::net::IpAddr;
 use crate::Timestamp;
 use crate::limits::{DAY_MS, LOOK_BACK_MS};
 use crate::network::Network;
-use crate::wire::{Actor, Author, AuthorTraffic, ClientAddress, Theft, Traffic, TrafficPeriod};
+use crate::wire::{
+    Actor, Author, AuthorTraffic, ClientAddress, Theft, Traffic, TrafficPeriod, UncountedTime,
+};
 
 /// The most entries of one report.
 pub const ENTRIES_MAX: usize = 256;
@@ -79,14 +81,29 @@ impl Traffic {
     }
 }
 
-/// What an address says about the credential that was used from it.
+impl UncountedTime {
+    /// Sorts the times, drops the empty ones, and joins those that overlap or touch.
+    pub fn join(times: &mut Vec<Self>) {
+        times.retain(|time| time.from_ms < time.until_ms);
+        times.sort_by_key(|time| time.from_ms);
+        times.dedup_by(|later, earlier| {
+            let is_adjacent = later.from_ms <= earlier.until_ms;
+            if is_adjacent {
+                earlier.until_ms = earlier.until_ms.max(later.until_ms);
+            }
+            is_adjacent
+        });
+    }
+}
+
+/// How far an address from which a credential was used can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AddressState {
-    /// The credential's own programs seem to have it.
+    /// The address seems to be that of the credential's own programs.
     Usual,
-    /// It [is new](ClientAddress::is_new), and may be that of a thief.
+    /// The address [is new](ClientAddress::is_new), and may be that of a thief.
     New,
-    /// It lies outside the networks of the access key.
+    /// The address lies outside the networks of the access key.
     Refused,
 }
 

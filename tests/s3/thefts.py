@@ -93,22 +93,20 @@ class Copy(Case):
         advised = typed(alarm, "tenant taken")
         self.assertEqual(advised.returncode, IN_DOUBT, advised.stderr)
         self.assertIn("the records were off", advised.stdout)
-        self.compare_list(key, since, got)
+        listed_period = self.compare_list(key, since, got)
         self.assertEqual(typed(alarm, "tenant incident demo --close").returncode, 0)
         self.assertEqual(problems("MASS_READ", key), [])
 
         [usage] = json.loads(operator("--json", "usage", "--traffic", "demo"))
         [own] = [author for author in usage["authors"] if key[0] in json.dumps(author)]
         self.assertEqual(sum(day["read_bytes"] for day in own["days"]), sum(got.values()))
-        self.the_records_outlive_the_key(key, since, got)
+        self.the_records_outlive_the_key(key, listed_period, got)
 
         operator("tenant", "rm", "cadole-records", "--with-objects", "--yes")
         self.assertFalse(json.loads(operator("--json", "s3", "records"))["on"])
 
-    def the_records_outlive_the_key(self, key, since, got):
+    def the_records_outlive_the_key(self, key, period, got):
         operator("s3", "key", "rm", key[0])
-        # A period that ends with the last stored records needs no waiting.
-        period = ["--since", since.isoformat(timespec="milliseconds"), "--until", self.listed_until]
         for network, expected in [("127.0.0.0/8", got), ("2001:db8::/32", {})]:
             taken = json.loads(operator("--json", "tenant", "taken", "demo", "--by", key[0], *period, "--from", network))
             self.assertEqual({it["key"]: it["bytes"] for it in taken["objects"]}, expected)
@@ -138,15 +136,17 @@ class Copy(Case):
         eventually("both gateways store records", lambda: len(stored()) == 2)
 
     def compare_list(self, key, since, got):
+        """Returns the options for the listed period. Its records are stored, so a further list of it does not wait."""
         home = directory(self)
         files = ["--table", home / "taken.csv", "--summary", home / "taken.txt", "--language", "fr"]
         period = ["--since", since.isoformat(timespec="milliseconds")]
         taken = json.loads(operator("--json", "tenant", "taken", "demo", "--by", key[0], *period, *files))
         self.assertEqual((taken["complete"], {it["key"]: it["bytes"] for it in taken["objects"]}), (True, got))
-        self.listed_until = datetime.datetime.fromtimestamp(taken["until_ms"] / 1000, datetime.UTC).isoformat(timespec="milliseconds")
         rows = list(csv.reader(io.StringIO((home / "taken.csv").read_text("utf-8-sig")), delimiter=";"))
         self.assertEqual({row[1] for row in rows[1:]}, {f"'{HOSTILE}", *got} - {HOSTILE})
         self.assertIn("33", (home / "taken.txt").read_text("utf-8-sig").split("Lus, en tout ou en partie")[1].splitlines()[0])
+        until = datetime.datetime.fromtimestamp(taken["until_ms"] / 1000, datetime.UTC)
+        return [*period, "--until", until.isoformat(timespec="milliseconds")]
 
 
 class Networks(Case):

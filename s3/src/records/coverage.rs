@@ -5,7 +5,11 @@ use std::ops::Range;
 
 use proto::limits::{DAY_MS, HOUR_MS};
 use proto::traffic::{AUTHOR_DAYS, AUTHOR_HOURS};
-use proto::wire::{GetTrafficReply, ReadRecords, TrafficPeriod};
+use proto::wire::{GetTrafficReply, ReadRecords, TrafficPeriod, UncountedTime};
+
+/// A gateway before 0.5.0 tells of a key's use only every five minutes, and a metadata server passes that on within a minute. So a use
+/// may lie this far from the time at which the cluster counts it.
+const REPORTED_WITHIN_MS: u64 = 10 * 60_000;
 
 /// A time in which the key may have read objects that no record names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,8 +32,8 @@ pub enum Cause {
     /// Some gateway has served the key while it stored no records. The cluster knows only the hour or the day, and after five
     /// weeks only the tenant.
     Unrecorded,
-    /// The counts of a removed tenant are gone, so nothing tells whether a gateway without records has served the key.
-    TenantRemoved,
+    /// The cluster has no counts of the tenant for this time, so nothing tells whether a gateway without records has served the key.
+    Uncounted,
 }
 
 /// The periods of one gateway process.
@@ -139,27 +143,34 @@ pub(super) fn unrecorded(traffic: &GetTrafficReply, access_key: &str) -> Vec<Gap
         known_from_ms = (traffic.now_ms / DAY_MS + 1).saturating_sub(AUTHOR_DAYS) * DAY_MS;
     }
     times.extend(marked(&traffic.days, DAY_MS, known_from_ms));
-    times.retain(|time| !time.is_empty());
-    times.sort_by_key(|time| time.start);
-    // Neighbours become one gap.
-    times.dedup_by(|later, earlier| {
-        let is_adjacent = later.start <= earlier.end;
-        if is_adjacent {
-            earlier.end = earlier.end.max(later.end);
-        }
-        is_adjacent
-    });
-    times.into_iter().map(|time_ms| Gap { time_ms, cause: Cause::Unrecorded }).collect()
+    UncountedTime::join(&mut times);
+    let gap = |time: UncountedTime| Gap { time_ms: time.from_ms..time.until_ms, cause: Cause::Unrecorded };
+    times.into_iter().map(gap).collect()
 }
 
-/// The periods with unrecorded reads, as far as they lie before `until_ms`.
-fn marked(periods: &[TrafficPeriod], length_ms: u64, until_ms: u64) -> Vec<Range<u64>> {
+/// The times around the periods with unrecorded reads, as far as these periods lie before `until_ms`.
+fn marked(periods: &[TrafficPeriod], length_ms: u64, until_ms: u64) -> Vec<UncountedTime> {
     let mut times = Vec::new();
     for period in periods.iter().filter(|period| period.traffic.is_some_and(|it| it.is_unrecorded)) {
-        let from_ms = period.number.saturating_mul(length_ms);
-        times.push(from_ms..from_ms.saturating_add(length_ms).min(until_ms));
+        let begin_ms = period.number.saturating_mul(length_ms);
+        let end_ms = begin_ms.saturating_add(length_ms).min(until_ms);
+        if begin_ms < end_ms {
+            times.push(UncountedTime {
+                from_ms: begin_ms.saturating_sub(REPORTED_WITHIN_MS),
+                until_ms: end_ms.saturating_add(REPORTED_WITHIN_MS),
+            });
+        }
     }
     times
+}
+
+/// The times for which the cluster could not show a gateway without records.
+pub(super) fn uncounted(traffic: &GetTrafficReply) -> Vec<Gap> {
+    let gap = |time: &UncountedTime| Gap {
+        time_ms: time.from_ms.saturating_sub(REPORTED_WITHIN_MS)..time.until_ms,
+        cause: Cause::Uncounted,
+    };
+    traffic.uncounted.iter().map(gap).collect()
 }
 
 #[cfg(test)]
@@ -227,12 +238,12 @@ mod tests {
         // Day 1 is too old for the key's row. The mark of day 45 belongs to another key.
         let days = [1, 40, 45, 50].map(marked).to_vec();
         let now_ms = 50 * DAY_MS + 23 * HOUR_MS;
-        let traffic = GetTrafficReply { days, authors: vec![own], now_ms, next: 0 };
-        let times = |key| {
-            let gaps = coverage(&[("a", 1, 0..now_ms, true)]).gaps(&(0..now_ms), unrecorded(&traffic, key));
-            Vec::from_iter(gaps.iter().map(|gap| gap.time_ms.start / HOUR_MS..gap.time_ms.end / HOUR_MS))
+        let traffic = GetTrafficReply { days, authors: vec![own], now_ms, ..Default::default() };
+        let times = |key| Vec::from_iter(unrecorded(&traffic, key).into_iter().map(|gap| gap.time_ms));
+        let around = |hours: Range<u64>| {
+            hours.start * HOUR_MS - REPORTED_WITHIN_MS..hours.end * HOUR_MS + REPORTED_WITHIN_MS
         };
-        assert_eq!(times("K"), [24..48, 960..984, 1202..1204]);
-        assert_eq!(times("DROPPED"), [24..48, 960..984, 1080..1104, 1200..1223]);
+        assert_eq!(times("K"), [24..48, 960..984, 1202..1204].map(around));
+        assert_eq!(times("DROPPED"), [24..48, 960..984, 1080..1104, 1200..1224].map(around));
     }
 }

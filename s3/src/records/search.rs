@@ -15,7 +15,7 @@ use proto::traffic::{RECORDS_BUCKET, RECORDS_FORMAT};
 use proto::wire::{ReadRecord, ReadRecords};
 use proto::{ErrorCode, TenantName};
 
-use super::coverage::{Cause, Coverage, Gap, unrecorded};
+use super::coverage::{Cause, Coverage, Gap, uncounted, unrecorded};
 use super::{STORED_EVERY, sortable_time};
 use crate::access::{Gateway, RequestContext, Settings};
 use crate::error::{Code, Error};
@@ -135,9 +135,9 @@ impl Search {
     /// A gateway without records leaves no object at all, so only the cluster's counts show it.
     async fn gaps_by_counts<E: Env>(&self, cluster: &Cluster<E>) -> Result<Vec<Gap>, client::Error> {
         match cluster.admin().traffic(&self.tenant).await {
-            Ok(traffic) => Ok(unrecorded(&traffic, &self.access_key)),
+            Ok(traffic) => Ok([unrecorded(&traffic, &self.access_key), uncounted(&traffic)].concat()),
             Err(error) if error.code() == Some(ErrorCode::NoSuchTenant) => {
-                Ok(vec![Gap { time_ms: self.time_ms.clone(), cause: Cause::TenantRemoved }])
+                Ok(vec![Gap { time_ms: self.time_ms.clone(), cause: Cause::Uncounted }])
             }
             // Such a cluster has no records either, and that gap covers the whole period.
             Err(error) if error.code() == Some(ErrorCode::UpgradeNeeded) => Ok(Vec::new()),

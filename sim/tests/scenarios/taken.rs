@@ -111,7 +111,8 @@ fn a_suspension_ends_a_running_download() {
     });
 }
 
-/// The records outlive a tenant, but its counts do not, and only they would show a gateway without records.
+/// The records outlive a tenant, but its counts do not, and only they would show a gateway without records. A new tenant of its
+/// name changes nothing about that.
 #[test]
 fn the_list_of_a_removed_tenant_is_in_doubt() {
     scenario(small::plan(3), async |cluster, world| {
@@ -122,8 +123,11 @@ fn the_list_of_a_removed_tenant_is_in_doubt() {
         let tenant = "removed".parse().unwrap();
         let search =
             Search { tenant, access_key: "KEY".into(), time_ms: time_ms.clone(), networks: Vec::new() };
-        let taken = search.run(&site.operator, site.ring.clone(), |_, _| ()).await.unwrap();
-        assert_eq!(taken.gaps, [records::Gap { time_ms, cause: Cause::TenantRemoved }]);
+        let gaps = async || search.run(&site.operator, site.ring.clone(), |_, _| ()).await.unwrap().gaps;
+        let whole_period = [records::Gap { time_ms, cause: Cause::Uncounted }];
+        assert_eq!(gaps().await, whole_period);
+        site.operator.admin().create_tenant(&search.tenant).await.unwrap();
+        assert_eq!(gaps().await, whole_period);
     });
 }
 

@@ -27,7 +27,7 @@ fn advised<'a>(alarm: &'a Value, start: &str) -> &'a str {
     commands.find(|command| command.starts_with(start)).expect("the command")
 }
 
-/// Nodes and metadata servers count the traffic of the library. Its copy raises the alarm, whose advice stops it.
+/// Nodes and metadata servers count the traffic of the library. A mass download raises the alarm, whose advice stops the thief.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_theft_through_the_library_is_counted_and_stopped() {
     let cluster = TestCluster::start(shape()).await;

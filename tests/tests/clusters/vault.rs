@@ -97,6 +97,12 @@ fn lost_disks_cost_only_uncopied_versions() {
     run("crossings.LostDisks", &[]);
 }
 
+/// Encrypted records open with the sealing key. After a take-over or a restore of the metadata, their list is in doubt.
+#[test]
+fn the_list_of_a_theft_survives_a_take_over() {
+    run("thefts.Records", &[]);
+}
+
 /// A tenant is removed and erased while the second site serves.
 #[test]
 fn a_failback_revives_no_removed_tenant() {

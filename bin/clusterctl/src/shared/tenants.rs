@@ -1,4 +1,4 @@
-//! The tenants that a listing covers.
+//! The tenants that a listing covers, and the answers about a removed one.
 
 use proto::wire;
 
@@ -18,4 +18,12 @@ pub(crate) async fn selected_tenants(
         );
     }
     Ok(tenants)
+}
+
+/// An empty answer in place of the error that the tenant does not exist.
+pub(crate) fn unless_removed<T: Default>(answer: Result<T, client::Error>) -> Result<T, client::Error> {
+    match answer {
+        Err(error) if error.code() == Some(proto::ErrorCode::NoSuchTenant) => Ok(T::default()),
+        answer => answer,
+    }
 }

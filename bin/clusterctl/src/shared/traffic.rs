@@ -38,7 +38,7 @@ pub(crate) async fn is_counted(cluster: &Cluster<Host>) -> anyhow::Result<bool> 
     }
 }
 
-/// An older leader would drop the fields of level 5 without a word, so commands ask this first. `feature` names what was typed.
+/// An older leader would drop the fields of level 5 without a word, so commands ask this first. `feature` is the subject of the error.
 pub(crate) async fn require_level(cluster: &Cluster<Host>, feature: &str) -> anyhow::Result<()> {
     anyhow::ensure!(is_counted(cluster).await?, "{feature} needs level 5: see `clusterctl upgrade status`");
     Ok(())

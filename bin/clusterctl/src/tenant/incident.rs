@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use client::Admin;
 use os::Host;
 use proto::limits::{DAY_MS, LOOK_BACK_MS};
-use proto::{ErrorCode, TenantName, Timestamp, wire};
+use proto::{TenantName, Timestamp, wire};
 use serde::Serialize;
 
 use super::events::{self, EventJson, preparations};
@@ -18,6 +18,7 @@ use crate::shared::json::{QuantityJson, quantity_json};
 use crate::shared::output::{exact_time, labelled, quantity_text, table, time};
 use crate::shared::progress::spinner;
 use crate::shared::session::Session;
+use crate::shared::tenants::unless_removed;
 use crate::shared::traffic::{self, AuthorTrafficJson};
 
 #[derive(Debug, clap::Args)]
@@ -64,10 +65,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     anyhow::ensure!(since_ms <= now_ms, "--since is in the future: cluster time is {}", time(now_ms));
     let reading = spinner("reading the history");
     let history = admin.history(name, since_ms.saturating_sub(LOOK_BACK_MS + DAY_MS)).await?;
-    let keys = match admin.access_keys(Some(name)).await {
-        Err(error) if error.code() == Some(ErrorCode::NoSuchTenant) => Vec::new(),
-        keys => keys?,
-    };
+    let keys = unless_removed(admin.access_keys(Some(name)).await)?;
     let traffic = traffic::if_counted(&session.connect().await?, name).await?;
     let report = Report { traffic, ..Report::new(since_ms, now_ms, ledger, history, keys) };
     reading.finish_and_clear();

@@ -57,6 +57,8 @@ impl MetaState {
             orphans_kept_until_ms: now.as_millis().saturating_add(ORPHANS_KEPT_MS),
         };
         self.change_upkeep(&mut tx, |row| row.restoration = Some(restoration));
+        let lost_ms = self.settled_time().as_millis()..now.as_millis();
+        self.note_uncounted(&mut tx, lost_ms);
         self.record(&mut tx, None, Act::new("restore-metadata", format!("changes until {now} are lost")))?;
         for tenant in removed {
             self.forget_access_keys(&mut tx, tenant);

@@ -1,12 +1,17 @@
 //! The row with backups, growth, the last restore, maintenance and the limits of nodes.
 
-use proto::{Timestamp, wire};
+use std::ops::Range;
+
+use proto::{Level, Timestamp, wire};
 use wire::outcome::Outcome;
 
 use crate::db::error::Result;
 use crate::db::tables as t;
 use crate::db::tx::Tx;
 use crate::globals::GlobalLayer;
+
+/// Beyond this number of uncounted times, the two oldest become one.
+const UNCOUNTED_TIMES_MAX: usize = 16;
 
 impl GlobalLayer {
     /// Backups, growth, the last restore and maintenance.
@@ -49,6 +54,22 @@ impl GlobalLayer {
             });
         });
         Ok(Outcome::Done(true))
+    }
+
+    /// Notes that the traffic of this time was counted in another cluster, or in changes that are lost. Without the note, missing
+    /// counts would pass for a time without traffic.
+    pub(crate) fn note_uncounted(&mut self, tx: &mut Tx<'_>, time_ms: Range<u64>) {
+        if self.level() < Level::TRAFFIC {
+            return;
+        }
+        self.change_upkeep(tx, |wire::Upkeep { uncounted, .. }| {
+            uncounted.push(wire::UncountedTime { from_ms: time_ms.start, until_ms: time_ms.end });
+            wire::UncountedTime::join(uncounted);
+            if uncounted.len() > UNCOUNTED_TIMES_MAX {
+                uncounted[1].from_ms = uncounted[0].from_ms;
+                uncounted.remove(0);
+            }
+        });
     }
 
     pub(crate) fn change_upkeep(&mut self, tx: &mut Tx<'_>, change: impl FnOnce(&mut wire::Upkeep)) {

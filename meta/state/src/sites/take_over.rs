@@ -51,6 +51,8 @@ impl SiteLayer {
         }
         let first = self.number_versions_above(tx, self.vault().highest_version);
         self.begin_phase(tx, SitePhase::TakingOver);
+        // The copied tenants keep the times of their creation, but their counts stay at the source.
+        self.note_uncounted(tx, 0..tx.now.as_millis());
         self.begin_taking_keys(tx);
         let walk =
             Walk { collection: self.copy_after(Collection::default()), versions_total, ..Default::default() };

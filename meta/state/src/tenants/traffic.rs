@@ -215,6 +215,16 @@ impl TenantLayer {
     }
 }
 
+/// The times whose counts are gone. Before its creation, the tenant's name may have been that of a removed tenant, or of one in a lost
+/// cluster.
+fn uncounted(state: &TenantLayer, tenant: &wire::TenantRow, now_ms: u64) -> Vec<wire::UncountedTime> {
+    let oldest_kept_ms = (now_ms / DAY_MS + 1).saturating_sub(TENANT_DAYS) * DAY_MS;
+    let mut times = state.upkeep().uncounted.clone();
+    times.push(wire::UncountedTime { from_ms: 0, until_ms: tenant.created_ms.max(oldest_kept_ms) });
+    wire::UncountedTime::join(&mut times);
+    times
+}
+
 /// A page of a tenant's traffic at the leader's time `now`.
 ///
 /// # Errors
@@ -230,7 +240,7 @@ pub fn get(
         let sentence = "traffic is counted from level 5 on: see `clusterctl upgrade status`";
         return Err(refuse(ErrorCode::UpgradeNeeded, sentence));
     }
-    state.tenant(&get.tenant)?;
+    let tenant = state.tenant(&get.tenant)?;
     let now_ms = now.max(state.cluster_time()).as_millis();
     let mut reply = wire::GetTrafficReply { now_ms, ..Default::default() };
     if get.after == 0 {
@@ -238,6 +248,7 @@ pub fn get(
             reply.days.push(decode(t::TRAFFIC, value)?);
         }
         keep_last(&mut reply.days, now_ms / DAY_MS, TENANT_DAYS);
+        reply.uncounted = uncounted(state, tenant, now_ms);
     }
     if get.only_days {
         return Ok(reply);

@@ -243,3 +243,36 @@ fn the_counters_are_bounded() {
     assert!((8 << 10..16 << 10).contains(&largest.len()), "{}", largest.len());
     assert_eq!(wire::AuthorTraffic::decode(largest).unwrap().actor().access_key, "THIEF");
 }
+
+/// Missing counts never pass for a time without traffic, however many restores have lost some.
+#[test]
+fn the_times_without_counts_are_named() {
+    let mut cluster = Cluster::with_authors();
+    let uncounted = |cluster: &Cluster| {
+        Vec::from_iter(cluster.traffic().uncounted.iter().map(|time| time.from_ms..time.until_ms))
+    };
+    let mut lost = Vec::new();
+    lost.push(0..cluster.state.tenant("t").unwrap().created_ms);
+    assert_eq!(uncounted(&cluster), lost);
+
+    for _ in 0..20 {
+        cluster.pass(DAY_MS);
+        cluster.flush();
+        let state_ms = cluster.state.settled_time().as_millis();
+        cluster.now_ms += HOUR_MS;
+        lost.push(state_ms..cluster.now_ms);
+        let indexes = (cluster.index, cluster.index);
+        let now = Timestamp::from_millis(cluster.now_ms);
+        cluster.pending =
+            cluster.state.clone().restored(&cluster.kv, indexes, vec![1, 2, 3], &[], now).unwrap();
+        cluster.flush();
+        cluster.state = MetaState::load(&cluster.kv).unwrap();
+    }
+    let named = uncounted(&cluster);
+    assert_eq!(named[..2], [lost[0].clone(), lost[1].start..lost[5].end]);
+    assert_eq!(named[2..], lost[6..]);
+
+    cluster.pass(500 * DAY_MS);
+    let [expired] = &uncounted(&cluster)[..] else { panic!("{:?}", uncounted(&cluster)) };
+    assert_eq!(*expired, 0..(cluster.now_ms / DAY_MS - 399) * DAY_MS);
+}

@@ -99,10 +99,10 @@ pub(super) fn gap_text(gap: &Gap, l: Language) -> String {
                 "une passerelle qui n’enregistrait pas de traces a servi cette clé",
             )
             .to_owned(),
-        Cause::TenantRemoved => l
+        Cause::Uncounted => l
             .pick(
-                "the tenant was removed, so it is not known whether all gateways stored records",
-                "la collectivité a été supprimée\u{a0}: on ne sait plus si toutes les passerelles enregistraient des traces",
+                "the cluster has no counts of the tenant for this time, so it is not known whether all gateways stored records",
+                "le stockage n’a pas de compteurs de la collectivité pour cette période\u{a0}: on ne sait pas si toutes les passerelles enregistraient des traces",
             )
             .to_owned(),
     };
@@ -282,6 +282,7 @@ mod tests {
             totals: Totals::of(&objects),
             taken: Taken { objects, gaps, ..Default::default() },
             may_have_published: false,
+            has_sealing_key: true,
         }
     }
 

@@ -15,7 +15,7 @@ use os::Host;
 use os::rng::OsRng;
 use proto::network::Network;
 use proto::text::quoted;
-use proto::{ErrorCode, TenantName, Timestamp, wire};
+use proto::{TenantName, Timestamp, wire};
 use serde::Serialize;
 
 use crate::shared::arguments::parse_time;
@@ -25,6 +25,7 @@ use crate::shared::new_file::{self, Finished};
 use crate::shared::output::{count, exact_time, labelled, size, table, time};
 use crate::shared::progress::spinner;
 use crate::shared::session::Session;
+use crate::shared::tenants::unless_removed;
 use crate::shared::traffic;
 use totals::{Total, Totals};
 
@@ -78,6 +79,7 @@ struct Report {
     totals: Totals,
     /// The key has changed settings of buckets or ACLs in the period, and so may have published objects.
     may_have_published: bool,
+    has_sealing_key: bool,
 }
 
 pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
@@ -112,7 +114,9 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         Search { tenant: arguments.name.clone(), access_key, time_ms, networks: arguments.from.clone() };
 
     // The records are encrypted only where operators require that, and a random key then says so in the error.
-    let ring = arguments.ring.read(session)?.unwrap_or_else(|| SealingKeyRing::generate(&OsRng::new()));
+    let ring = arguments.ring.read(session)?;
+    let has_sealing_key = ring.is_some();
+    let ring = ring.unwrap_or_else(|| SealingKeyRing::generate(&OsRng::new()));
     let progress = spinner("reading the records");
     let tell = |time_ms, awaited: &[String]| match awaited {
         [] => progress.set_message(format!("reading the records of {}", time(time_ms))),
@@ -130,7 +134,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     );
 
     let totals = Totals::of(&taken.objects);
-    let report = Report { search, author, is_known, taken, totals, may_have_published };
+    let report = Report { search, author, is_known, taken, totals, may_have_published, has_sealing_key };
     let language = match arguments.language {
         LanguageName::En => Language::English,
         LanguageName::Fr => Language::French,
@@ -172,14 +176,6 @@ async fn look_up(
     let mut own =
         history.activity.iter().filter(|hour| hour.actor == author.actor && hour.first_ms <= time_ms.end);
     Ok((Some(author.clone()), own.any(|hour| hour.acls > 0 || hour.first_weakening_ms != 0)))
-}
-
-/// An empty answer in place of the error that the tenant does not exist.
-fn unless_removed<T: Default>(answer: Result<T, client::Error>) -> Result<T, client::Error> {
-    match answer {
-        Err(error) if error.code() == Some(ErrorCode::NoSuchTenant) => Ok(T::default()),
-        answer => answer,
-    }
 }
 
 /// Both files name people's documents and addresses, so only their owner can read them.
@@ -235,7 +231,9 @@ impl Report {
                     .to_owned(),
             );
         }
-        if taken.gateways.is_empty() {
+        if !taken.unreadable.is_empty() && !self.has_sealing_key {
+            files.push("if the records are encrypted, add: --sealing-key FILE".to_owned());
+        } else if taken.gateways.is_empty() {
             files.push("to see whether reads are recorded: clusterctl s3 records".to_owned());
         }
         parts.push(files.join("\n"));
@@ -285,7 +283,7 @@ impl Report {
                 Cause::Hole(gateway) => ("hole", Some(gateway.clone())),
                 Cause::End(gateway) => ("end", Some(gateway.clone())),
                 Cause::Unrecorded => ("unrecorded", None),
-                Cause::TenantRemoved => ("tenant-removed", None),
+                Cause::Uncounted => ("uncounted", None),
             };
             GapJson { from_ms: time_ms.start, until_ms: time_ms.end, cause, gateway }
         };
