@@ -35,10 +35,11 @@ class Records(WithTenant):
         self.assertEqual(self.listed(main, self.stolen), (["payroll"], set()))
         self.open_encrypted_records()
 
+        bypassing, _ = main.new_key("--bypass")
         self.second.pull()
         self.take_over()
         self.assertEqual(self.listed(self.second, self.stolen, IN_DOUBT), (["payroll"], {"uncounted"}))
-        self.bind_with_approval()
+        self.bind_with_approval(bypassing)
         self.restore_metadata()
 
     def restart_gateway(self):
@@ -58,8 +59,9 @@ class Records(WithTenant):
         opened = self.main.ctl(f"{command} --sealing-key {self.sealing_key}", user="carol")
         self.assertRegex(opened, "(?s)complete.*share/payroll")
 
-    def bind_with_approval(self):
-        second, old = self.second, self.key[0]
+    def bind_with_approval(self, old):
+        """A new key that may bypass locks needs a second operator."""
+        second = self.second
         second.ctl(f"s3 key limit {old} --read-bytes 7GB")
         advice = second.ctl(f"s3 key bind {old} --from 203.0.113.0/24", NEEDS_APPROVAL)
         self.assertRegex(advice, "give it those of .*7 ?GB")
