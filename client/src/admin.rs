@@ -361,11 +361,19 @@ impl<E: Env> Admin<E> {
         profile: &proto::ProfileName,
         domain: wire::Domain,
     ) -> Result<(), Error> {
+        let name = profile.to_string();
+        self.set_profile(wire::SetProfile { name, failure_domain: domain.into(), ..Default::default() }).await
+    }
+
+    /// Like [`set_failure_domain`](Self::set_failure_domain), and can also promise more further disks. A leader before 0.5.0 ignores
+    /// these.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`]; `NoLegalPlace` when the hardware does not allow this policy.
+    pub async fn set_profile(&self, set: wire::SetProfile) -> Result<(), Error> {
         let command_id = self.session.command_id().to_wire();
-        self.session
-            .ask(wire::SetProfile { name: profile.to_string(), failure_domain: domain.into(), command_id })
-            .await
-            .map(drop)
+        self.session.ask(wire::SetProfile { command_id, ..set }).await.map(drop)
     }
 
     /// Removes a profile with its groups.

@@ -61,6 +61,11 @@ impl<E: Env> Cluster<E> {
         self.session.leader.cluster_now()
     }
 
+    /// Names the site at which this program runs. Gets then read the shards of that site first. Only the first call has an effect.
+    pub fn set_site(&self, site: proto::Label) {
+        self.session.local.site().set_own(site);
+    }
+
     /// The revocations that this client knows. Gateways count their requests there, too.
     #[doc(hidden)]
     pub fn local(&self) -> &env::rpc::Local {

@@ -27,13 +27,22 @@ pub(crate) struct SlotPlace {
     pub(crate) disk: DiskId,
     pub(crate) address: String,
     pub(crate) node: NodeId,
+    pub(crate) site: String,
     pub(crate) health: Health,
     pub(crate) since_epoch: Epoch,
     /// The disk is being filled, and no other disk is known to have all the shards that it lacks.
     pub(crate) is_incomplete: bool,
     /// Other disks to read from while the disk is being filled. If the slot moves, the first is its old disk,
     /// which still has all shards. The other disks had the slot before, and may have some shards.
-    pub(crate) sources: Vec<(DiskId, Target)>,
+    pub(crate) sources: Vec<Holder>,
+}
+
+/// A disk that may have the shards of a slot.
+#[derive(Clone, Debug)]
+pub(crate) struct Holder {
+    pub(crate) disk: DiskId,
+    pub(crate) target: Target,
+    pub(crate) site: String,
 }
 
 impl Group {
@@ -87,16 +96,23 @@ impl Group {
 impl SlotPlace {
     fn new(slot: SlotIndex, wire: wire::Place) -> Self {
         let (rebuilding, health) = (wire.state() == SlotState::Rebuilding, wire.health());
-        let source = (rebuilding && wire.source_disk != 0).then(|| {
-            (DiskId(wire.source_disk), target(NodeId(wire.source_node), wire.source_address.clone()))
+        let site = wire.site().to_owned();
+        let source = (rebuilding && wire.source_disk != 0).then(|| Holder {
+            disk: DiskId(wire.source_disk),
+            target: target(NodeId(wire.source_node), wire.source_address),
+            site: wire.source_site,
         });
         let is_incomplete = rebuilding && source.is_none();
-        let kept =
-            wire.kept.into_iter().map(|kept| (DiskId(kept.disk), target(NodeId(kept.node), kept.address)));
+        let kept = wire.kept.into_iter().map(|kept| Holder {
+            disk: DiskId(kept.disk),
+            target: target(NodeId(kept.node), kept.address),
+            site: kept.site,
+        });
         Self {
             slot,
             disk: DiskId(wire.disk),
             node: NodeId(wire.node),
+            site,
             health,
             since_epoch: Epoch(wire.since_epoch),
             is_incomplete,
@@ -172,7 +188,8 @@ pub(crate) mod tests {
         wire.places[2].state = SlotState::Rebuilding.into();
         let group = Group::parse(wire.clone()).unwrap();
         assert!(group.places[2].sources.len() == 1 && !group.places[2].is_incomplete);
-        wire.places[2].kept = vec![wire::KeptAt { disk: 98, node: 9, address: "n:1".into() }];
+        wire.places[2].kept =
+            vec![wire::KeptAt { disk: 98, node: 9, address: "n:1".into(), site: String::new() }];
         assert_eq!(Group::parse(wire.clone()).unwrap().places[2].sources.len(), 2);
         wire.places[2].source_disk = 0;
         let group = Group::parse(wire).unwrap();

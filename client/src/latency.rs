@@ -24,24 +24,59 @@ const SAVED_HEDGES_MAX: u32 = 16;
 /// A read without a hedge in its budget waits for this many hedge delays.
 pub(crate) const DELAYS_WITHOUT_BUDGET: u32 = 4;
 
+/// Where a shard lies, as seen from the reader. Each distance has its own latencies, or all remote shards would seem slow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Distance {
+    /// At the reader's site, or the reader does not know its site.
+    Local,
+    Remote,
+}
+
+/// The latencies of the latest reads at one distance.
+#[derive(Debug, Default)]
+struct Recent {
+    latencies: Vec<Duration>,
+    next: usize,
+}
+
+impl Recent {
+    fn add(&mut self, took: Duration) {
+        if self.latencies.len() < RECENT {
+            self.latencies.push(took);
+        } else {
+            self.latencies[self.next] = took;
+        }
+        self.next = (self.next + 1) % RECENT;
+    }
+
+    fn median(&self) -> Option<Duration> {
+        if self.latencies.is_empty() {
+            return None;
+        }
+        let mut sorted = [Duration::ZERO; RECENT];
+        let sorted = &mut sorted[..self.latencies.len()];
+        sorted.copy_from_slice(&self.latencies);
+        let middle = sorted.len() / 2;
+        Some(*sorted.select_nth_unstable(middle).1)
+    }
+}
+
 /// The latencies of the latest reads.
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
-    recent: Vec<Duration>,
-    next: usize,
+    local: Recent,
+    remote: Recent,
     /// The reads that are needed to pay for the past hedges.
     owed_reads: u32,
 }
 
 impl Latencies {
     /// Records the latency of a shard read.
-    pub(crate) fn add(&mut self, took: Duration) {
-        if self.recent.len() < RECENT {
-            self.recent.push(took);
-        } else {
-            self.recent[self.next] = took;
+    pub(crate) fn add(&mut self, distance: Distance, took: Duration) {
+        match distance {
+            Distance::Local => self.local.add(took),
+            Distance::Remote => self.remote.add(took),
         }
-        self.next = (self.next + 1) % RECENT;
         self.owed_reads = self.owed_reads.saturating_sub(1);
     }
 
@@ -56,15 +91,12 @@ impl Latencies {
     }
 
     /// How long to wait for a shard before other shards are asked as well: three times the median latency.
-    pub(crate) fn hedge_delay(&self, is_link_full: bool) -> Duration {
-        if self.recent.is_empty() {
-            return HEDGE_UNKNOWN;
-        }
-        let mut sorted = [Duration::ZERO; RECENT];
-        let sorted = &mut sorted[..self.recent.len()];
-        sorted.copy_from_slice(&self.recent);
-        let middle = sorted.len() / 2;
-        let (_, median, _) = sorted.select_nth_unstable(middle);
+    pub(crate) fn hedge_delay(&self, distance: Distance, is_link_full: bool) -> Duration {
+        let recent = match distance {
+            Distance::Local => &self.local,
+            Distance::Remote => &self.remote,
+        };
+        let Some(median) = recent.median() else { return HEDGE_UNKNOWN };
         let longest = if is_link_full { HEDGE_ON_FULL_LINK_MAX } else { HEDGE_MAX };
         median.saturating_mul(HEDGE_MEDIANS).clamp(HEDGE_MIN, longest)
     }
@@ -72,24 +104,36 @@ impl Latencies {
 
 #[cfg(test)]
 mod tests {
+    use super::Distance::{Local, Remote};
     use super::*;
 
     /// The hedge delay follows the median latency, stays within its bounds, and forgets old latencies.
     #[test]
     fn the_wait_follows_the_median() {
         let mut latencies = Latencies::default();
-        assert_eq!(latencies.hedge_delay(false), HEDGE_UNKNOWN);
-        latencies.add(Duration::from_millis(1));
-        assert_eq!(latencies.hedge_delay(false), HEDGE_MIN);
+        assert_eq!(latencies.hedge_delay(Local, false), HEDGE_UNKNOWN);
+        latencies.add(Local, Duration::from_millis(1));
+        assert_eq!(latencies.hedge_delay(Local, false), HEDGE_MIN);
         for _ in 0..RECENT {
-            latencies.add(Duration::from_millis(40));
+            latencies.add(Local, Duration::from_millis(40));
         }
-        latencies.add(Duration::from_secs(30));
-        assert_eq!(latencies.hedge_delay(false), Duration::from_millis(120));
+        latencies.add(Local, Duration::from_secs(30));
+        assert_eq!(latencies.hedge_delay(Local, false), Duration::from_millis(120));
         for _ in 0..RECENT {
-            latencies.add(Duration::from_secs(30));
+            latencies.add(Local, Duration::from_secs(30));
         }
-        assert_eq!(latencies.hedge_delay(false), HEDGE_MAX);
+        assert_eq!(latencies.hedge_delay(Local, false), HEDGE_MAX);
+    }
+
+    /// Many fast reads at the own site do not make the usual latency of another site look slow.
+    #[test]
+    fn each_distance_has_its_own_wait() {
+        let mut latencies = Latencies::default();
+        latencies.add(Remote, Duration::from_millis(60));
+        for _ in 0..RECENT {
+            latencies.add(Local, Duration::from_millis(8));
+        }
+        assert_eq!([Local, Remote].map(|at| latencies.hedge_delay(at, false).as_millis()), [50, 180]);
     }
 
     /// If all reads are slow, a twentieth of them hedge. A long calm saves no more than the first hedges.
@@ -97,11 +141,11 @@ mod tests {
     fn hedges_have_a_budget() {
         let mut latencies = Latencies::default();
         for _ in 0..1000 {
-            latencies.add(HEDGE_MIN);
+            latencies.add(Local, HEDGE_MIN);
         }
         let mut hedges = 0;
         for _ in 0..1000 {
-            latencies.add(HEDGE_MAX);
+            latencies.add(Local, HEDGE_MAX);
             hedges += u32::from(latencies.take_hedge());
         }
         assert_eq!(hedges, SAVED_HEDGES_MAX + 49);

@@ -650,6 +650,15 @@ groups:
           summary: "{{ $labels.place }}: Too many of the servers that keep the list of files stand in one rack."
           command: "clusterctl meta ls"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#meta_in_one_rack"
+      - alert: CadoleMetaAtOneSite
+        expr: "max by (code, id, place) (cadole_problem{code=\"META_AT_ONE_SITE\"})"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: The files are stored at several sites, but the servers that keep their list depend on one site."
+          command: "clusterctl meta ls"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#meta_at_one_site"
       - alert: CadoleMetaRackUnknown
         expr: "max by (code, id, place) (cadole_problem{code=\"META_RACK_UNKNOWN\"})"
         for: 1d

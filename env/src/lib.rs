@@ -34,6 +34,7 @@ pub mod net;
 pub mod rng;
 pub mod rounds;
 pub mod rpc;
+pub mod site;
 pub mod spawn;
 pub mod storage;
 pub mod traffic;

@@ -328,6 +328,7 @@ fn scrape() -> String {
     metrics.add_flushes(Default::default(), Default::default());
     metrics.add_raft(true, 2, 3);
     metrics.add_puller(4);
+    metrics.add_site_traffic(&Default::default());
     metrics.add_cluster(&status(), &tenants());
     metrics.encode().unwrap()
 }
@@ -558,6 +559,7 @@ pub(crate) fn mislabelled() -> wire::GetStatusReply {
         answered_ms_ago: Some(0),
         ..Default::default()
     };
+    status.site_tolerance = Some(wire::SiteTolerance { sites_of_shards: 1, ..Default::default() });
     status.members = [(1, "dijon/r2"), (2, "dijon/r2"), (3, "")].map(member).to_vec();
     status
 }

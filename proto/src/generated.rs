@@ -1002,6 +1002,10 @@ pub struct Profile {
     /// created at level 1.
     #[prost(uint32, tag = "12")]
     pub slots_per_disk: u32,
+    /// From level 5 on, and only with the domain site: a site has this many slots fewer than the code could lose. So the data tolerates
+    /// the loss of a site and of this many further disks.
+    #[prost(uint32, tag = "13")]
+    pub further_disks: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Slot {
@@ -1069,6 +1073,7 @@ pub struct Place {
     pub node: u32,
     #[prost(string, tag = "3")]
     pub address: ::prost::alloc::string::String,
+    /// SITE/RACK.
     #[prost(string, tag = "4")]
     pub rack: ::prost::alloc::string::String,
     #[prost(enumeration = "Health", tag = "5")]
@@ -1096,6 +1101,9 @@ pub struct Place {
     /// The task that moves the slot; 0 for none. Set only in replies to nodes.
     #[prost(uint32, tag = "14")]
     pub task: u32,
+    /// The site of `source_disk`. Leaders before 0.5.0 omit it.
+    #[prost(string, tag = "15")]
+    pub source_site: ::prost::alloc::string::String,
 }
 /// A former disk of a slot.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1106,6 +1114,9 @@ pub struct KeptAt {
     pub node: u32,
     #[prost(string, tag = "3")]
     pub address: ::prost::alloc::string::String,
+    /// Leaders before 0.5.0 omit it.
+    #[prost(string, tag = "4")]
+    pub site: ::prost::alloc::string::String,
 }
 /// The number of disks, nodes or racks that can fail at once without loss of data.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1116,6 +1127,19 @@ pub struct Tolerance {
     pub nodes: u32,
     #[prost(uint32, tag = "3")]
     pub racks: u32,
+}
+/// The sites that can fail at once, whichever they are. The cluster survives only what both its shards and its voters survive.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SiteTolerance {
+    /// Enough shards of each stripe are left without this many sites.
+    #[prost(uint32, tag = "1")]
+    pub sites_of_shards: u32,
+    /// If that is not 0: enough shards are also left without one site and this many disks elsewhere.
+    #[prost(uint32, tag = "2")]
+    pub further_disks: u32,
+    /// A majority of the metadata servers is left without this many sites.
+    #[prost(uint32, tag = "3")]
+    pub sites_of_voters: u32,
 }
 /// The room for new objects of a profile, if no other profile gets any, and how the profile fits the hardware.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4524,6 +4548,8 @@ pub struct CreateProfile {
     /// See `Profile`.
     #[prost(uint32, tag = "11")]
     pub local_groups: u32,
+    #[prost(uint32, tag = "12")]
+    pub further_disks: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateProfileReply {
@@ -4692,6 +4718,9 @@ pub struct GetStatusReply {
     pub kept_old_bytes: u64,
     #[prost(uint64, tag = "55")]
     pub kept_old_stored_bytes: u64,
+    /// Absent while all storage nodes stand at one site, or no disk has data.
+    #[prost(message, optional, tag = "56")]
+    pub site_tolerance: ::core::option::Option<SiteTolerance>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayStatus {
@@ -5112,6 +5141,9 @@ pub struct SetProfile {
     pub failure_domain: i32,
     #[prost(bytes = "bytes", tag = "3")]
     pub command_id: ::prost::bytes::Bytes,
+    /// See `Profile`. It can only grow, and 0 leaves it unchanged.
+    #[prost(uint32, tag = "4")]
+    pub further_disks: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetProfileReply {}
@@ -5143,7 +5175,7 @@ pub struct SetBucketProfileReply {}
 /// server refuses the call, which leaves the answer unknown.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CanStop {
-    #[prost(oneof = "can_stop::Daemons", tags = "1, 2, 3")]
+    #[prost(oneof = "can_stop::Daemons", tags = "1, 2, 3, 4")]
     pub daemons: ::core::option::Option<can_stop::Daemons>,
 }
 /// Nested message and enum types in `CanStop`.
@@ -5157,6 +5189,9 @@ pub mod can_stop {
         /// All storage nodes of RACK, or of SITE/RACK where several sites have a rack of this name.
         #[prost(string, tag = "3")]
         Rack(::prost::alloc::string::String),
+        /// All storage nodes and metadata servers of a site. A maintenance of a site needs level 5.
+        #[prost(string, tag = "4")]
+        Site(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5170,13 +5205,13 @@ pub struct CanStopReply {
     /// The storage nodes that the request selected.
     #[prost(uint32, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<u32>,
-    /// For a rack: the metadata servers that stand in it, and those whose rack is not known.
+    /// For a rack or a site: the metadata servers that stand there, and those whose rack is not known.
     #[prost(uint64, repeated, tag = "4")]
     pub members: ::prost::alloc::vec::Vec<u64>,
     #[prost(uint64, repeated, tag = "5")]
     pub members_without_rack: ::prost::alloc::vec::Vec<u64>,
 }
-/// Announces that a storage node or a rack may be away for a time. Its slots are not rebuilt on other disks meanwhile, unless a
+/// Announces that a storage node, a rack or a site may be away for a time. Its slots are not rebuilt on other disks meanwhile, unless a
 /// further failure endangers their groups. A running maintenance gets a new end.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartMaintenance {
@@ -10128,6 +10163,9 @@ pub struct WhatIfReply {
     /// Compares the present cluster with the one after the repair or the rebalance.
     #[prost(message, optional, tag = "22")]
     pub effects: ::core::option::Option<Effects>,
+    /// Like `tolerance`. Absent if all storage nodes stand at one site.
+    #[prost(message, optional, tag = "23")]
+    pub site_tolerance: ::core::option::Option<SiteTolerance>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Amount {

@@ -92,6 +92,8 @@ impl Level {
     pub const SERVICES: Self = Self(5);
     /// The first level at which traffic is counted and judged, and access keys have networks and limits on reads.
     pub const TRAFFIC: Self = Self(5);
+    /// The first level at which a profile promises a site and further disks, and a whole site goes into maintenance.
+    pub const SITES: Self = Self(5);
     /// The newest level that this software knows.
     pub const NEWEST: Self = Self(5);
 

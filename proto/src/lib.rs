@@ -42,6 +42,7 @@ mod recode;
 pub mod recovery;
 pub mod serial;
 pub mod settings;
+mod site_loss;
 mod sites;
 mod statement;
 mod task;

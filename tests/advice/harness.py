@@ -116,13 +116,16 @@ class Cluster(Site):
         self.ctl("bucket create files --profile rs-2-2")
 
     def add_nodes(self, *racks):
-        """Starts a node in each of these racks, and waits until the cluster has their disks."""
+        """Starts a node in each of these racks, which are RACK or SITE/RACK, and waits until the cluster has their disks."""
         names = []
-        for rack in racks:
+        for label in racks:
+            site, _, rack = label.rpartition("/")
             self.nodes += 1
             names.append(f"node-{self.nodes}")
             self.launch(f"add node {self.nodes} {self.host}:{7300 + self.nodes} {rack} {self.disks}")
             self.launch(f"set {names[-1]} node.disk.capacity='{self.capacity}'")
+            if site:
+                self.launch(f"set {names[-1]} node.site='{site}'")
         self.start_daemons(*names)
         eventually("the disks are known", lambda: sum(self.disk_of(node) is not None for node in range(self.nodes + 1)) == self.nodes)
 

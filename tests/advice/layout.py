@@ -30,6 +30,37 @@ class Labels(WithCluster):
             cluster.add_nodes("east")
 
 
+class Sites(WithCluster):
+    def test_no_report_promises_more_than_the_metadata_servers_survive(self):
+        cluster = self.cluster
+        cluster.build(metas=3, racks=[f"{site}/hall" for site in ["north", "north", "east", "south", "west"]], domain="site")
+        cluster.put("before")
+        self.assertIn("fewer further disks", cluster.ctl("profile set rs-2-2 --failure-domain site --further-disks 2", 1))
+        cluster.ctl("profile set rs-2-2 --failure-domain site --further-disks 1 --yes")
+        self.assertIn("can only become more", cluster.ctl("profile set rs-2-2 --failure-domain site --further-disks 0", 1))
+        self.assertIn("site and 1 further disk", cluster.ctl("profile ls"))
+        cluster.ctl("status --wait 120")
+
+        with cluster.problem("META_AT_ONE_SITE") as advice:
+            self.assertIn("may leave no majority", cluster.ctl("status"))
+            self.assertNotIn("any site", cluster.ctl("prove"))
+            advice.says("set `site` and `rack` in their section [meta]")
+            for name, site in [("meta-1", "north"), ("meta-2", "east"), ("meta-3", "office")]:
+                cluster.kill(name)
+                cluster.launch(f"set {name} meta.site='{site}' meta.rack='hall'")
+                cluster.start_daemons(name)
+                cluster.retry("tenant ls")
+        promise = "survives the loss of any site and of 1 further disk"
+        eventually("the status has the promise", lambda: promise in cluster.ctl("status", None))
+        self.assertIn(promise, cluster.ctl("prove --report proof.json"))
+        cluster.ctl("prove verify proof.json")
+        self.assertEqual(cluster.json("whatif --fail site=east", None)["site_tolerance"]["sites"], 0)
+        self.assertEqual(cluster.json("can-stop site east")["metas"], [2])
+        cluster.ctl("maintenance start site east --for 1h")
+        self.assertIn("no majority", cluster.ctl("can-stop site north", 5))
+        cluster.ctl("maintenance end site east")
+
+
 class Growth(WithCluster):
     def test_new_racks_are_used(self):
         cluster = self.cluster

@@ -115,6 +115,9 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         let host = Host::start(HostOptions::new(credentials))?;
         let monitoring = Monitoring::bind(&config.monitor, &host).await?;
         let cluster = Cluster::connect(host.clone(), client::Options::new(config.metas.clone())).await?;
+        if let Some(site) = config.site.clone() {
+            cluster.set_site(site);
+        }
         let local = cluster.local().clone();
         monitoring.serve(&host, &local, ());
         let settings = config.settings()?;

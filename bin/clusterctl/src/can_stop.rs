@@ -8,8 +8,8 @@ use proto::{ErrorCode, wire};
 use serde::Serialize;
 
 use crate::shared::exit::EXIT_CANNOT_STOP;
-use crate::shared::output;
 use crate::shared::session::Session;
+use crate::shared::{output, traffic};
 
 /// The daemons that an operator wants to stop.
 #[derive(Clone, Debug, Subcommand)]
@@ -29,6 +29,11 @@ pub(crate) enum Command {
         /// RACK, or SITE/RACK if several sites have a rack of this name.
         rack: String,
     },
+    /// All storage nodes and metadata servers of a site.
+    Site {
+        /// Name of the site.
+        site: String,
+    },
 }
 
 /// Prints the answer. The exit status is 5 if the daemons cannot stop.
@@ -41,10 +46,20 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Meta { id } => Daemons::Meta(id),
         Command::Node { id } => Daemons::Node(id),
         Command::Rack { rack } => Daemons::Rack(rack),
+        Command::Site { site } => Daemons::Site(site),
     };
+    require_level(session, &daemons).await?;
     let answer = answer(session.admin().await?.can_stop(daemons.clone()).await)?;
     print(session, &daemons, &answer);
     Ok(if answer.yes { ExitCode::SUCCESS } else { EXIT_CANNOT_STOP.into() })
+}
+
+/// An older leader would answer a question about a site with "the request names no daemon".
+pub(crate) async fn require_level(session: &Session, daemons: &Daemons) -> anyhow::Result<()> {
+    if let Daemons::Site(_) = daemons {
+        traffic::require_level(&session.connect().await?, "the stop of a whole site").await?;
+    }
+    Ok(())
 }
 
 pub(crate) fn print(session: &Session, daemons: &Daemons, answer: &wire::CanStopReply) {
@@ -76,6 +91,7 @@ pub(crate) fn name(daemons: &Daemons) -> String {
         Daemons::Meta(id) => format!("metadata server {id}"),
         Daemons::Node(id) => format!("node {id}"),
         Daemons::Rack(rack) => format!("rack {rack}"),
+        Daemons::Site(site) => format!("site {site}"),
     }
 }
 

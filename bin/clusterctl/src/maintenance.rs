@@ -1,4 +1,4 @@
-//! `clusterctl maintenance`: planned work on a storage node or a rack.
+//! `clusterctl maintenance`: planned work on a storage node, a rack or a site.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::shared::session::Session;
 /// The commands.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Announce that a node or a rack will be away, so that its slots are not rebuilt elsewhere. Exit status 5 if it cannot stop.
+    /// Announce that a node, a rack or a site will be away, so that its slots are not rebuilt elsewhere. Exit status 5 if it cannot stop.
     ///
     /// A second start gives a running maintenance a new end.
     Start {
@@ -40,12 +40,12 @@ pub(crate) enum Command {
     End(Place),
 }
 
-/// A storage node or a rack.
+/// A storage node, a rack or a site.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Place {
     #[arg(value_enum)]
     kind: Kind,
-    /// The id of the node; or RACK, or SITE/RACK if several sites have a rack of this name.
+    /// The id of the node; or the name of the site; or RACK, or SITE/RACK if several sites have a rack of this name.
     name: String,
 }
 
@@ -53,12 +53,14 @@ pub(crate) struct Place {
 enum Kind {
     Node,
     Rack,
+    Site,
 }
 
 impl Place {
     fn daemons(&self) -> anyhow::Result<Daemons> {
         match self.kind {
             Kind::Rack => Ok(Daemons::Rack(self.name.clone())),
+            Kind::Site => Ok(Daemons::Site(self.name.clone())),
             Kind::Node => self.name.parse().map(Daemons::Node).map_err(|_| {
                 anyhow::anyhow!("{:?} is not the id of a node: see `clusterctl node ls`", self.name)
             }),
@@ -70,7 +72,7 @@ impl Place {
 ///
 /// # Errors
 ///
-/// When there is no such node or rack, or the cluster refuses.
+/// When there is no such node, rack or site, or the cluster refuses.
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Start { of, lasts, reason, force } => {
@@ -89,6 +91,7 @@ async fn start(
     reason: &str,
     force: bool,
 ) -> anyhow::Result<ExitCode> {
+    can_stop::require_level(session, &daemons).await?;
     let admin = session.admin().await?;
     let answer = admin.can_stop(daemons.clone()).await?;
     if !answer.yes && !force {
@@ -109,6 +112,7 @@ async fn start(
 }
 
 async fn end(session: &Session, daemons: Daemons) -> anyhow::Result<()> {
+    can_stop::require_level(session, &daemons).await?;
     let admin = session.admin().await?;
     let before = admin.status().await?;
     admin.end_maintenance(daemons.clone()).await?;

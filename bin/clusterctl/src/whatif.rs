@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::can_stop::{not_counted, servers};
 use crate::shared::arguments::Rate;
 use crate::shared::effects;
-use crate::shared::json::ToleranceJson;
+use crate::shared::json::{SiteToleranceJson, ToleranceJson};
 use crate::shared::output::{count, duration, size, tolerance};
 use crate::shared::screen::fit;
 use crate::shared::session::Session;
@@ -204,6 +204,7 @@ impl Outlook {
             lines.extend(answer.tolerance.map(|wire::Tolerance { disks, nodes, racks }| {
                 ("tolerates", format!("{} more, until the repair", tolerance(disks, nodes, racks)))
             }));
+            lines.extend(answer.site_tolerance.map(|sites| ("sites", format!("then {sites}"))));
             lines.extend(self.metadata().map(|line| ("metadata", line)));
             lines.push((
                 "writes",
@@ -318,6 +319,7 @@ impl Outlook {
                 nodes: left.nodes,
                 racks: left.racks,
             }),
+            site_tolerance: answer.site_tolerance.map(Into::into),
             unwritable_profiles: answer.unwritable_profiles.clone(),
             outage: answer.is_outage,
             shortage: Some(answer.shortage.clone()).filter(|shortage| !shortage.is_empty()),
@@ -347,6 +349,7 @@ struct OutlookJson {
     degraded: AmountJson,
     below_policy: AmountJson,
     tolerates: Option<ToleranceJson>,
+    site_tolerance: Option<SiteToleranceJson>,
     unwritable_profiles: Vec<String>,
     outage: bool,
     shortage: Option<String>,

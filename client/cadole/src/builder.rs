@@ -34,6 +34,7 @@ const MEMORY_BYTES_MIN: u64 = 1 << 20;
 pub struct Builder {
     metas: Vec<String>,
     tenant: Option<String>,
+    site: Option<String>,
     certificate: Option<Certificate>,
     timeout: Option<Duration>,
     memory_bytes: Option<u64>,
@@ -59,7 +60,8 @@ impl Builder {
     /// Takes the servers, the tenant and the certificate from a configuration, such as that of [`Config::from_env`].
     pub fn config(self, config: Config) -> Self {
         let tenant = config.tenant.map(|name| name.to_string());
-        Self { metas: config.metas, tenant, certificate: Some(Certificate::Files(config.tls)), ..self }
+        let site = config.site.map(|name| name.to_string());
+        Self { metas: config.metas, tenant, site, certificate: Some(Certificate::Files(config.tls)), ..self }
     }
 
     /// Sets the addresses of the metadata servers, as `host:port`. One that answers is enough.
@@ -70,6 +72,11 @@ impl Builder {
     /// Sets the tenant whose buckets are used. A tenant's own certificate names it already.
     pub fn tenant(self, name: impl Into<String>) -> Self {
         Self { tenant: Some(name.into()), ..self }
+    }
+
+    /// The site at which the program runs, if the cluster has several. Gets read the shards of this site first.
+    pub fn site(self, name: impl Into<String>) -> Self {
+        Self { site: Some(name.into()), ..self }
     }
 
     /// Reads the certificate from these files. They are read again each hour, and when the cluster refuses the certificate.
@@ -117,6 +124,7 @@ impl Builder {
     pub async fn connect(self) -> Result<Cluster, Error> {
         self.check()?;
         let tenant = self.tenant.map(|name| name.parse()).transpose()?;
+        let site = self.site.map(|name| name.parse()).transpose()?;
         let credentials = match self.certificate {
             Some(Certificate::Files(files)) => files.credentials()?,
             Some(Certificate::Pem { ca, certificate, key }) => {
@@ -131,7 +139,7 @@ impl Builder {
         };
         let mut options = client::Options::new(self.metas);
         options.timeout = self.timeout.unwrap_or(options.timeout);
-        Cluster::start(credentials, options, tenant, self.memory_bytes).await
+        Cluster::start(credentials, options, tenant, site, self.memory_bytes).await
     }
 
     fn check(&self) -> Result<(), ConfigError> {

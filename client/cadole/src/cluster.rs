@@ -58,7 +58,14 @@ impl Cluster {
     ///
     /// As [`from_env`](Self::from_env).
     pub async fn connect(config: Config) -> Result<Self, Error> {
-        Self::start(config.tls.credentials()?, client::Options::new(config.metas), config.tenant, None).await
+        Self::start(
+            config.tls.credentials()?,
+            client::Options::new(config.metas),
+            config.tenant,
+            config.site,
+            None,
+        )
+        .await
     }
 
     /// Opens a cluster with settings from the program, such as a certificate in memory, a timeout or a limit for memory.
@@ -70,6 +77,7 @@ impl Cluster {
         credentials: Credentials,
         options: client::Options,
         tenant: Option<TenantName>,
+        site: Option<proto::Label>,
         memory_bytes: Option<u64>,
     ) -> Result<Self, Error> {
         let (own, holder) = match credentials.identity() {
@@ -80,6 +88,9 @@ impl Cluster {
         let calls = Arc::<Calls>::default();
         let connect = async { Ok(client::Cluster::connect(host, options).await?) };
         let client = calls.run("connect", Subject::default(), connect).await?;
+        if let Some(site) = site {
+            client.set_site(site);
+        }
         Ok(Self { service: Service::new(&client, holder, memory_bytes), calls, tenant: tenant.or(own) })
     }
 

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use proto::{TenantName, check_address};
+use proto::{Label, TenantName, check_address};
 use serde::Deserialize;
 
 /// The addresses of the metadata servers, and the certificate for the connections to them.
@@ -28,6 +28,7 @@ use serde::Deserialize;
 /// | `CADOLE_CONFIG` | the file itself |
 /// | `CADOLE_METAS` | `metas`, separated by commas |
 /// | `CADOLE_TENANT` | `tenant` |
+/// | `CADOLE_SITE` | `site` |
 /// | `CADOLE_CA`, `CADOLE_CERTIFICATE`, `CADOLE_KEY` | the files of `[tls]` |
 ///
 /// If `CADOLE_METAS` and the three variables of `[tls]` are set, no file is needed. Otherwise, if
@@ -41,6 +42,8 @@ pub struct Config {
     pub metas: Vec<String>,
     /// The tenant whose buckets are used when the program names no tenant.
     pub tenant: Option<TenantName>,
+    /// The site at which the program runs, if the cluster has several. Gets read the shards of this site first.
+    pub site: Option<Label>,
     /// Certificates.
     pub tls: Tls,
     /// The settings of `clusterctl s3`. This library does not use them.
@@ -178,6 +181,7 @@ struct Variables {
     config: Option<PathBuf>,
     metas: Option<String>,
     tenant: Option<String>,
+    site: Option<String>,
     ca: Option<PathBuf>,
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,
@@ -193,6 +197,7 @@ impl Variables {
             config: path("CADOLE_CONFIG"),
             metas: text("CADOLE_METAS"),
             tenant: text("CADOLE_TENANT"),
+            site: text("CADOLE_SITE"),
             ca: path("CADOLE_CA"),
             certificate: path("CADOLE_CERTIFICATE"),
             key: path("CADOLE_KEY"),
@@ -205,7 +210,7 @@ impl Variables {
         self.metas.as_ref()?;
         let tls =
             Tls { ca: self.ca.clone()?, certificate: self.certificate.clone()?, key: self.key.clone()? };
-        Some(Config { metas: Vec::new(), tenant: None, tls, s3: None })
+        Some(Config { metas: Vec::new(), tenant: None, site: None, tls, s3: None })
     }
 
     fn replace(&self, config: &mut Config) -> Result<(), ConfigError> {
@@ -218,6 +223,13 @@ impl Variables {
                 problem: format!("{error}"),
             })?;
             config.tenant = Some(name);
+        }
+        if let Some(site) = &self.site {
+            let name = site.parse().map_err(|error| ConfigError::Invalid {
+                place: "CADOLE_SITE".to_owned(),
+                problem: format!("{error}"),
+            })?;
+            config.site = Some(name);
         }
         let Tls { ca, certificate, key } = &mut config.tls;
         for (setting, value) in [(ca, &self.ca), (certificate, &self.certificate), (key, &self.key)] {
@@ -298,6 +310,7 @@ mod tests {
         assert_eq!(of(&whole).unwrap().tls.certificate, Path::new("c"));
         for (said, part) in [
             (("CADOLE_METAS", "a"), "CADOLE_METAS: metas: \"a\" has no port"),
+            (("CADOLE_SITE", "Dijon Nord"), "CADOLE_SITE: "),
             (("CADOLE_TENANT", "É"), "CADOLE_TENANT: tenant name"),
             (("CADOLE_CONFIG", "/nowhere/x.toml"), "/nowhere/x.toml: cannot be read"),
         ] {

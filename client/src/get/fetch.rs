@@ -19,7 +19,7 @@ use super::plan::PlannedExtent;
 use super::stripe::{Blocks, PlaceQuality, Step, StripeRead};
 use crate::error::{GetError, Reasons};
 use crate::group::SlotPlace;
-use crate::latency::DELAYS_WITHOUT_BUDGET;
+use crate::latency::{DELAYS_WITHOUT_BUDGET, Distance};
 use crate::link::Direction;
 use crate::session::Session;
 
@@ -84,7 +84,8 @@ impl<E: Env> Fetch<E> {
         let group = &self.extent.group;
         let slots = SlotMask::first(group.slots()).iter();
         let qualities: Vec<PlaceQuality> = slots.map(|slot| self.quality(slot)).collect();
-        let mut read = StripeRead::new(&group.codec, &self.part, &qualities);
+        let remote = SlotMask::first(group.slots()).iter().filter(|slot| self.is_remote(*slot)).collect();
+        let mut read = StripeRead::new(&group.codec, &self.part, &qualities).with_remote(remote);
         let mut reasons = Vec::new();
         let mut answers = Vec::new();
         let mut is_stale = false;
@@ -97,7 +98,7 @@ impl<E: Env> Fetch<E> {
                     for (slot, blocks) in asks {
                         calls.push(self.ask(slot, blocks, deadline));
                     }
-                    hedge = self.next_hedge(is_link_full, deadline);
+                    hedge = self.next_hedge(&read, is_link_full, deadline);
                 }
                 Step::Wait => {}
                 Step::Done => {
@@ -132,7 +133,7 @@ impl<E: Env> Fetch<E> {
                 }
                 Event::Hedge => {
                     read.hedge();
-                    hedge = self.next_hedge(is_link_full, deadline);
+                    hedge = self.next_hedge(&read, is_link_full, deadline);
                 }
                 Event::Deadline => {
                     // All slots that have not answered by now are slow.
@@ -147,11 +148,15 @@ impl<E: Env> Fetch<E> {
     }
 
     /// The time for the requests that are sent now. The budget never takes more than a third of the remaining time.
-    fn next_hedge(&self, is_link_full: bool, deadline: Monotonic) -> HedgeTime {
+    fn next_hedge(&self, read: &StripeRead, is_link_full: bool, deadline: Monotonic) -> HedgeTime {
         let now = self.session.env.clock().now();
-        let delay = self.session.latencies().hedge_delay(is_link_full);
+        let delay = self.session.latencies().hedge_delay(read.farthest_awaited(), is_link_full);
         let longest = (delay * DELAYS_WITHOUT_BUDGET).min(deadline.since(now) / 3);
         HedgeTime { soon: now.after(delay), late: now.after(longest.max(delay)) }
+    }
+
+    fn is_remote(&self, slot: SlotIndex) -> bool {
+        self.session.local.site().is_remote(&self.extent.group.place(slot).site)
     }
 
     /// Tells the session which places were slow, so that the next stripes do not wait for them again.
@@ -172,15 +177,18 @@ impl<E: Env> Fetch<E> {
             result = self.read(slot, blocks, place.disk, &place.target(), deadline).await;
         }
         match &result {
-            Ok(_) => {
+            Ok((bytes, _)) => {
                 let took = self.session.env.clock().now().since(started);
-                self.session.latencies().add(took);
+                let distance = if self.is_remote(slot) { Distance::Remote } else { Distance::Local };
+                self.session.latencies().add(distance, took);
+                self.session.local.site().note_read(&place.site, bytes.len());
             }
             Err(error) => {
                 self.session.note_failure(place, error);
-                for (disk, target) in &place.sources {
-                    result = self.read(slot, blocks, *disk, target, deadline).await;
-                    if result.is_ok() {
+                for source in &place.sources {
+                    result = self.read(slot, blocks, source.disk, &source.target, deadline).await;
+                    if let Ok((bytes, _)) = &result {
+                        self.session.local.site().note_read(&source.site, bytes.len());
                         break;
                     }
                 }

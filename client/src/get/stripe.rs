@@ -3,6 +3,8 @@
 //! At first, a read asks only the data shards that hold wanted bytes, and only for the blocks with these bytes.
 //! When one of these shards fails, is slow or is known to be unavailable, the read asks other shards for the
 //! missing blocks. The missing blocks are reconstructed as soon as enough shards have arrived.
+//!
+//! A reader that knows its site reconstructs from the start, if parity at that site saves bytes on the link to another one.
 
 use std::ops::Range;
 
@@ -11,6 +13,12 @@ use codec::{Codec, CodecError, ShardPart, SlotMask, StripePart};
 use env::AlignedBuf;
 use proto::SlotIndex;
 use proto::limits::BLOCK_BYTES;
+
+use crate::latency::Distance;
+
+/// To spare the link to another site, a read fetches at most this many times the blocks that it wants. Otherwise a short range would
+/// cost a seek on `k` disks.
+const LOCAL_READ_FACTOR_MAX: usize = 2;
 
 /// The expected quality of a place. Places with lower values are asked first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,6 +83,10 @@ pub(crate) struct StripeRead {
     /// The wanted bytes: one part for each data shard that holds any.
     parts: Vec<ShardPart>,
     slots: Vec<SlotRead>,
+    /// The slots at other sites than the reader's.
+    remote: SlotMask,
+    /// Local parity stands in for remote data shards, although these could be read.
+    prefers_local: bool,
 }
 
 /// The state of one slot in a read.
@@ -108,7 +120,37 @@ impl StripeRead {
             codec: codec.clone(),
             shard_bytes: part.shard_bytes,
             parts: part.shard_parts().collect(),
+            remote: SlotMask::EMPTY,
+            prefers_local: false,
         }
+    }
+
+    /// The same read by a reader at another site than these slots. Call this before the first step.
+    pub(crate) fn with_remote(mut self, remote: SlotMask) -> Self {
+        self.remote = remote;
+        self.prefers_local = !remote.is_empty() && self.reconstruction_spares_the_link();
+        self
+    }
+
+    fn reconstruction_spares_the_link(&self) -> bool {
+        let Some(hull) = self.lacking_hull() else { return false };
+        let Some(sources) = self.codec.choose(self.candidates(hull), self.lacking_slots()) else {
+            return false;
+        };
+        let hull_bytes = hull.bytes(self.shard_bytes).len();
+        let bytes_of = |part: &ShardPart| Blocks::of(part).bytes(self.shard_bytes).len();
+        let wanted_bytes: usize = self.parts.iter().map(bytes_of).sum();
+        let remote_bytes: usize =
+            self.parts.iter().filter(|part| self.remote.contains(part.slot)).map(bytes_of).sum();
+        let remote_sources = sources.iter().filter(|slot| self.remote.contains(*slot)).count();
+        remote_sources * hull_bytes < remote_bytes
+            && sources.len() * hull_bytes <= LOCAL_READ_FACTOR_MAX * wanted_bytes
+    }
+
+    /// The distance of the farthest slot whose answer is expected in time.
+    pub(crate) fn farthest_awaited(&self) -> Distance {
+        let is_on_time = |slot| matches!(self.slot(slot).request, Request::OnTime(_));
+        if self.remote.iter().any(is_on_time) { Distance::Remote } else { Distance::Local }
     }
 
     /// The slot delivered these blocks, and they have been verified.
@@ -153,7 +195,7 @@ impl StripeRead {
     pub(crate) fn step(&mut self) -> Step {
         let Some(hull) = self.lacking_hull() else { return Step::Done };
         // The wanted shards need no decoding, so they are read as long as all of them are promising.
-        if !self.lacking().all(|part| self.slot(part.slot).is_promising()) {
+        if self.prefers_local || !self.lacking().all(|part| self.slot(part.slot).is_promising()) {
             return self.step_to_reconstruct(hull);
         }
         let mut asks = Vec::new();
@@ -176,11 +218,11 @@ impl StripeRead {
         // Slots that have delivered or are expected to deliver cost no further request, so they come first.
         let expected = self.mask(|slot| slot.is_expected_to_deliver(hull));
         let candidates = self.candidates(hull);
-        let in_order = delivered.union(expected).iter().chain(candidates.iter().map(|(_, slot)| *slot));
+        let in_order = delivered.union(expected).iter().chain(candidates.iter().copied());
         // If these slots do not suffice, slow slots may still help. Then all slots are asked.
         let sources = self.codec.choose(in_order, lacking).unwrap_or(SlotMask::first(self.slots.len()));
         let mut asks = Vec::new();
-        for (_, slot) in candidates {
+        for slot in candidates {
             if sources.contains(slot) {
                 asks.push((slot, self.blocks_to_ask(slot, hull)));
             }
@@ -195,11 +237,12 @@ impl StripeRead {
         if may_reconstruct || self.waits_for_all_lacking() { Step::Wait } else { Step::Lost }
     }
 
-    /// The slots that could be asked for `hull` now, the best places first.
-    fn candidates(&self, hull: Blocks) -> Vec<(PlaceQuality, SlotIndex)> {
+    /// The slots that could be asked for `hull` now, the best places first, and among equal ones the local ones.
+    fn candidates(&self, hull: Blocks) -> Vec<SlotIndex> {
         let idle = self.mask(|slot| slot.request == Request::Idle && !slot.has(hull));
-        let mut candidates: Vec<_> = idle.iter().map(|slot| (self.slot(slot).quality, slot)).collect();
-        candidates.sort_unstable();
+        let mut candidates = Vec::from_iter(idle.iter());
+        candidates
+            .sort_unstable_by_key(|slot| (self.slot(*slot).quality, self.remote.contains(*slot), *slot));
         candidates
     }
 
@@ -353,6 +396,22 @@ mod tests {
 
     fn read(range: Range<usize>) -> StripeRead {
         StripeRead::new(&codec(4, 2, 0), &part(range), &[PlaceQuality::Good; 6])
+    }
+
+    /// A whole stripe takes all local shards, parity too, and only the rest from afar. A short range takes its own shard.
+    #[test]
+    fn the_own_site_comes_first() {
+        let first_asks = |k, m, range, local: &[u8]| {
+            let remote =
+                SlotMask::first((k + m) as usize).iter().filter(|slot| !local.contains(&slot.0)).collect();
+            let qualities = vec![PlaceQuality::Good; (k + m) as usize];
+            asked(StripeRead::new(&codec(k, m, 0), &part(range), &qualities).with_remote(remote).step())
+        };
+        assert_eq!(first_asks(4, 6, 0..4 * SHARD, &[1, 4, 6, 8, 9]), [1, 4, 6, 8]);
+        assert_eq!(first_asks(4, 2, 0..4 * SHARD, &[3, 5]), [3, 5, 0, 1]);
+        assert_eq!(first_asks(4, 2, 0..4 * SHARD, &[2, 3]), [0, 1, 2, 3]);
+        assert_eq!(first_asks(4, 6, 0..10, &[1, 4, 6, 8, 9]), [0]);
+        assert_eq!(first_asks(1, 3, 0..10, &[2, 3]), [2]);
     }
 
     /// With local groups, the reconstruction of a shard reads 6 other shards, not 12.

@@ -319,6 +319,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
             block_crc32c,
             hint,
         };
+        self.session.local.site().note_written(&place.site, payload.len());
         let route = Route::of(self.group.geometry(), stripe, payload.len());
         ShardWrite { stripe, slot, target: place.target(), call, route, payload }
     }

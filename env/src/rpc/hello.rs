@@ -8,6 +8,7 @@ use proto::{ClusterId, ErrorCode, Failure, InvalidInput, Level, Role, wire};
 
 use super::{Requests, Tally, Trust};
 use crate::fair::LoadMeter;
+use crate::site::SiteMeter;
 use crate::traffic::TrafficMeter;
 
 /// The facts about this process that each greeting contains, and its knowledge of peers. All clones refer to the same process.
@@ -23,6 +24,7 @@ pub struct Local {
     requests: Arc<Requests>,
     load: Arc<LoadMeter>,
     traffic: Arc<TrafficMeter>,
+    site: Arc<SiteMeter>,
 }
 
 /// The software of a peer, as its greeting says.
@@ -57,6 +59,7 @@ impl Local {
             requests: Arc::default(),
             load: Arc::default(),
             traffic: Arc::default(),
+            site: Arc::default(),
         }
     }
 
@@ -83,6 +86,11 @@ impl Local {
     /// The traffic of each access key and certificate that the cluster has not counted yet.
     pub fn traffic(&self) -> &Arc<TrafficMeter> {
         &self.traffic
+    }
+
+    /// The site of this process, and its traffic with other sites.
+    pub fn site(&self) -> &SiteMeter {
+        &self.site
     }
 
     /// Records the cluster of this process. Only the first call sets it.

@@ -38,14 +38,14 @@ pub enum Violation {
         /// The slots on the disk.
         slots: Vec<SlotIndex>,
     },
-    /// More than `m` slots are in one failure domain.
+    /// One failure domain has more slots than the profile allows.
     #[error("slots {slots:?} are in {domain}, at most {at_most} may be")]
     DomainOverfull {
         /// The domain.
         domain: Domain,
         /// The slots in the domain.
         slots: Vec<SlotIndex>,
-        /// The profile's `m`.
+        /// See [`Profile::domain_slots_max`].
         at_most: usize,
     },
 }
@@ -72,7 +72,7 @@ impl Violation {
 }
 
 /// Checks that `slots` keep the policy of `profile`: there are exactly `k + m` slots, on different disks that the map knows, and
-/// at most `m` of them are in one failure domain. Health does not matter: a group on disks that are down is legal.
+/// no failure domain has too many of them. Health does not matter: a group on disks that are down is legal.
 ///
 /// # Errors
 ///
@@ -106,7 +106,7 @@ pub(crate) fn check_disks(
     }
     let same = by_disk.into_iter().filter(|(_, slots)| slots.len() > 1);
     violations.extend(same.map(|(disk, slots)| Violation::SameDisk { disk, slots }));
-    let at_most = profile.losses_max();
+    let at_most = profile.domain_slots_max();
     // For `FailureDomain::Disk`, several slots on one disk are reported above already.
     let full = by_domain.into_iter().filter(|(_, slots)| slots.len() > at_most && kind > FailureDomain::Disk);
     violations.extend(full.map(|(domain, slots)| Violation::DomainOverfull {

@@ -80,7 +80,11 @@ pub fn create_substitutes(
     first_id: GroupId,
 ) -> Result<Vec<Group>, NoLegalPlace> {
     let mut kind = profile.failure_domain();
-    while shortage(map, profile, kind).is_some() {
+    let policy = match shortage(map, profile, kind) {
+        Some(_) => &profile.without_further_disks(),
+        None => profile,
+    };
+    while shortage(map, policy, kind).is_some() {
         let Some(inner) = kind.inner() else {
             return Err(refuse(
                 map,
@@ -95,13 +99,18 @@ pub fn create_substitutes(
         profile,
         count,
         first_id,
-        Rule { domain: kind, even_racks: true, ..legal_rule(profile) },
+        Rule { domain: kind, even_racks: true, ..legal_rule(policy) },
     )
 }
 
 /// The rule of a group that keeps the policy.
 pub(crate) fn legal_rule(profile: &Profile) -> Rule {
-    Rule { domain: profile.failure_domain(), at_most: profile.losses_max(), even_racks: false, beside: None }
+    Rule {
+        domain: profile.failure_domain(),
+        at_most: profile.domain_slots_max(),
+        even_racks: false,
+        beside: None,
+    }
 }
 
 /// Assigns the disks to slots 0, 1, … by hash. Data slots are read more than parity slots, and without the hash the emptiest
@@ -157,8 +166,8 @@ fn shortage(map: &ClusterMap, profile: &Profile, kind: FailureDomain) -> Option<
     shortage_without(map, profile, kind, &BTreeSet::new())
 }
 
-/// The shortage for a group with at most `m` slots in one domain of `kind`, if the disks in `without` did not exist. A domain has
-/// room for the lesser of `m` and its number of healthy disks. A group fits exactly when the sum of this room reaches `k + m`.
+/// The shortage for a group that keeps the profile's limit in each domain of `kind`, if the disks in `without` did not exist. A domain has
+/// room for the lesser of that limit and its number of healthy disks. A group fits exactly when the sum of this room reaches `k + m`.
 /// The order in which disks are chosen does not matter, since the remaining slots always fit.
 pub(crate) fn shortage_without(
     map: &ClusterMap,
@@ -185,7 +194,7 @@ pub(crate) fn shortage_without(
             *usable_in.entry(domain).or_default() += usable;
         }
     }
-    let at_most = profile.losses_max();
+    let at_most = profile.domain_slots_max();
     let room: usize = usable_in.values().map(|usable| at_most.min(*usable)).sum();
     let needed = profile.slots().div_ceil(at_most);
     if room >= profile.slots() {

@@ -100,7 +100,7 @@ fn rule(profile: &Profile) -> String {
         "{} slots on different disks, at most {} in one {kind}; nodes that the group does not use come \
          first, then the least filled for their size, then a lot",
         profile.slots(),
-        if kind == crate::FailureDomain::Disk { 1 } else { profile.losses_max() },
+        if kind == crate::FailureDomain::Disk { 1 } else { profile.domain_slots_max() },
     )
 }
 
@@ -165,7 +165,7 @@ fn sentence(slot: &SlotExplanation, profile: &Profile) -> String {
         _ => format!(
             "; {domain} has {} of at most {} slots of the group",
             slot.domain_slots,
-            profile.losses_max()
+            profile.domain_slots_max()
         ),
     };
     format!(
@@ -197,7 +197,7 @@ impl fmt::Display for Explanation {
         for violation in &self.violations {
             writeln!(f, "  broken: {violation}")?;
         }
-        let Tolerance { disks, nodes, racks, readable } = self.tolerance;
+        let Tolerance { disks, nodes, racks, readable, .. } = self.tolerance;
         match readable {
             true => writeln!(
                 f,

@@ -178,6 +178,13 @@ impl ClusterMap {
         Ok(())
     }
 
+    /// Whether the storage nodes stand at more than one site. A node whose disks are all retired does not count.
+    pub fn has_several_sites(&self) -> bool {
+        let is_present = |node: &&Node| self.disks_of(node.id).any(|disk| disk.duty != AdminState::Retired);
+        let mut sites = self.nodes().values().filter(is_present).map(|node| &node.site);
+        sites.next().is_some_and(|first| sites.any(|site| site != first))
+    }
+
     /// Inserts or replaces a group. This does not check the failure-domain policy.
     ///
     /// # Errors

@@ -28,7 +28,7 @@ pub struct ProfileSettings {
     pub local_groups: u32,
     /// Bytes of a shard of a full stripe.
     pub shard_bytes: u32,
-    /// At most [`Profile::losses_max`] slots of a group lie in one domain of this kind.
+    /// At most [`Profile::domain_slots_max`] slots of a group lie in one domain of this kind.
     pub failure_domain: FailureDomain,
     /// Where small objects are stored; `None` when they have no profile of their own.
     pub small: Option<SmallObjects>,
@@ -53,6 +53,8 @@ pub struct Profile {
     min_durable: u8,
     refuse_below_policy: bool,
     slots_per_disk: Option<u32>,
+    /// Less than [`Self::losses_max`], and 0 unless the failure domain is the site.
+    further_disks: u8,
 }
 
 impl Profile {
@@ -89,6 +91,7 @@ impl Profile {
             small: settings.small,
             refuse_below_policy: settings.refuse_below_policy,
             slots_per_disk: None,
+            further_disks: 0,
         })
     }
 
@@ -98,10 +101,57 @@ impl Profile {
         Self { slots_per_disk, ..self }
     }
 
-    /// The same profile with another failure domain.
+    /// The same profile with another failure domain. Only the domain site keeps the further disks.
     #[must_use]
     pub fn with_failure_domain(self, failure_domain: FailureDomain) -> Self {
-        Self { failure_domain, ..self }
+        let further_disks = if failure_domain == FailureDomain::Site { self.further_disks } else { 0 };
+        Self { failure_domain, further_disks, ..self }
+    }
+
+    /// The same profile, whose data tolerates the loss of a site and of this many further disks.
+    ///
+    /// # Errors
+    ///
+    /// When the failure domain is not the site, or no slot would be left for a site.
+    pub fn with_further_disks(self, disks: u32) -> Result<Self, InvalidInput> {
+        let bad = |rule: String| Err(InvalidInput::new(format!("profile {}: {rule}", self.name)));
+        if disks > 0 && self.failure_domain != FailureDomain::Site {
+            return bad(format!("further disks need the failure domain site, not {}", self.failure_domain));
+        }
+        match u8::try_from(disks) {
+            Ok(further_disks) if usize::from(further_disks) < self.losses_max() => {
+                Ok(Self { further_disks, ..self })
+            }
+            _ => bad(format!(
+                "its code tolerates {} lost shards, and a site has at least one: ask for fewer further disks than that, or take more parity",
+                self.losses_max()
+            )),
+        }
+    }
+
+    /// The same profile with the larger failure domain and the larger number of further disks.
+    ///
+    /// # Errors
+    ///
+    /// As [`with_further_disks`](Self::with_further_disks).
+    pub fn at_least(&self, failure_domain: FailureDomain, further_disks: u32) -> Result<Self, InvalidInput> {
+        let larger = self.clone().with_failure_domain(self.failure_domain.max(failure_domain));
+        larger.with_further_disks(self.further_disks().max(further_disks))
+    }
+
+    /// The policy of substitute groups. If the disks cannot give the further disks, a group should still tolerate a site.
+    pub(crate) fn without_further_disks(&self) -> Self {
+        Self { further_disks: 0, ..self.clone() }
+    }
+
+    /// The disks that may fail in addition to a whole site.
+    pub fn further_disks(&self) -> u32 {
+        self.further_disks.into()
+    }
+
+    /// The most slots that a legal group has in one failure domain; at least 1.
+    pub fn domain_slots_max(&self) -> usize {
+        self.losses_max() - usize::from(self.further_disks)
     }
 
     /// The number of slots that the average disk should keep; `None` when the profile does not say.
@@ -174,7 +224,7 @@ impl Profile {
         self.k() as u64 * u64::from(self.shard_bytes())
     }
 
-    /// At most [`Self::losses_max`] slots of a group lie in one domain of this kind.
+    /// At most [`Self::domain_slots_max`] slots of a group lie in one domain of this kind.
     pub fn failure_domain(&self) -> FailureDomain {
         self.failure_domain
     }
@@ -264,7 +314,8 @@ impl TryFrom<wire::Profile> for Profile {
             refuse_below_policy: wire.refuse_below_policy,
         };
         let slots_per_disk = Some(wire.slots_per_disk).filter(|slots| *slots > 0);
-        Ok(Self::parse(ProfileId(wire.id), settings)?.with_slots_per_disk(slots_per_disk))
+        let profile = Self::parse(ProfileId(wire.id), settings)?.with_slots_per_disk(slots_per_disk);
+        profile.with_further_disks(wire.further_disks)
     }
 }
 
@@ -289,6 +340,7 @@ impl From<&Profile> for wire::Profile {
             min_durable: profile.min_durable.into(),
             refuse_below_policy: profile.refuse_below_policy,
             slots_per_disk: profile.slots_per_disk.unwrap_or_default(),
+            further_disks: profile.further_disks(),
         }
     }
 }
@@ -333,7 +385,7 @@ mod tests {
     #[test]
     fn each_rule_is_named() {
         type Break = fn(&mut wire::Profile);
-        let cases: [(Break, &str); 15] = [
+        let cases: [(Break, &str); 17] = [
             (|p| p.id = 0, "cannot be an id"),
             (|p| p.name = "RS".into(), "allowed are"),
             (|p| p.k = 0, "k is 0"),
@@ -349,6 +401,8 @@ mod tests {
             (|p| p.small_profile = 2, "itself"),
             (|p| p.small_profile = 0, "both a size and a profile"),
             (|p| p.small_bytes_max = u32::MAX, "do not fit"),
+            (|p| p.further_disks = 1, "need the failure domain site, not rack"),
+            (|p| (p.failure_domain, p.further_disks) = (4, 2), "fewer further disks"),
         ];
         for (spoil, part) in cases {
             let mut bad = wire();

@@ -49,6 +49,7 @@ fn to_place(map: &ClusterMap, slot: &Slot) -> Result<wire::Place, String> {
         place.source_disk = source.0;
         place.source_node = node.id.0;
         place.source_address.clone_from(&node.address);
+        place.source_site = node.site.to_string();
         place.source_health = health_of(map, source).to_wire();
     }
     Ok(place)

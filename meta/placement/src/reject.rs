@@ -102,7 +102,7 @@ impl Rejected {
                 _ if disk.duty != AdminState::InService => Reason::NotInService(disk.duty),
                 _ if health != Health::Up => Reason::NotUp(health),
                 _ if disk.capacity_bytes == 0 => Reason::NoCapacity,
-                Some(domain) if slots >= profile.losses_max() => {
+                Some(domain) if slots >= profile.domain_slots_max() => {
                     Reason::DomainFull { domain: domain.to_domain(), slots }
                 }
                 _ => Reason::NotBest,
@@ -191,7 +191,7 @@ impl NoLegalPlace {
         Self {
             profile: profile.name().clone(),
             slots: profile.slots(),
-            at_most: profile.losses_max(),
+            at_most: profile.domain_slots_max(),
             failure_domain: profile.failure_domain(),
             shortage,
             rejected: Box::new(rejected),

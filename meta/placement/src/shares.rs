@@ -51,7 +51,7 @@ impl Shares {
         kind: FailureDomain,
     ) -> Option<Self> {
         let total = profile.slots() as u64 * SLOT;
-        let limit = tier(kind).map_or(total, |_| profile.losses_max() as u64 * SLOT);
+        let limit = tier(kind).map_or(total, |_| profile.domain_slots_max() as u64 * SLOT);
         let domains = Vec::from_iter(tree.of_tier(tier(kind).unwrap_or(0)).map(|(_, domain)| &domain.disks));
         let share = |disk: usize, level: u128| {
             u64::try_from(level.saturating_mul(sizes[disk].into()) >> 64)

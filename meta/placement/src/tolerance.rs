@@ -11,7 +11,7 @@ use crate::map::ClusterMap;
 use crate::profile::Profile;
 use crate::topology::Health;
 
-/// The numbers of disks, nodes and racks that may fail at once, whichever they are, while enough shards of each stripe remain.
+/// The numbers of disks, nodes, racks and sites that may fail at once, whichever they are, while enough shards of each stripe remain.
 /// Each number is exact for failures of one kind. With local groups, some combinations of more failures are tolerated, too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Tolerance {
@@ -21,6 +21,12 @@ pub struct Tolerance {
     pub nodes: u32,
     /// Racks.
     pub racks: u32,
+    /// Sites. This is about the shards alone: see [`Self::of_sites`].
+    #[serde(skip)]
+    pub sites: u32,
+    /// The disks that may fail in addition to any one site; 0 if no site may fail.
+    #[serde(skip)]
+    pub further_disks: u32,
     /// Whether enough shards can be read now. If not, all numbers are 0.
     pub readable: bool,
 }
@@ -28,7 +34,14 @@ pub struct Tolerance {
 impl Tolerance {
     /// The tolerance of data without a shard in any group, which no failure can harm. The neutral element of
     /// [`min_of`](Self::min_of).
-    pub const UNLIMITED: Self = Self { disks: u32::MAX, nodes: u32::MAX, racks: u32::MAX, readable: true };
+    pub const UNLIMITED: Self = Self {
+        disks: u32::MAX,
+        nodes: u32::MAX,
+        racks: u32::MAX,
+        sites: u32::MAX,
+        further_disks: u32::MAX,
+        readable: true,
+    };
 
     /// The failures that both tolerate, for an object with extents in several groups.
     #[must_use]
@@ -37,7 +50,18 @@ impl Tolerance {
             disks: self.disks.min(other.disks),
             nodes: self.nodes.min(other.nodes),
             racks: self.racks.min(other.racks),
+            sites: self.sites.min(other.sites),
+            further_disks: self.further_disks.min(other.further_disks),
             readable: self.readable && other.readable,
+        }
+    }
+
+    /// The tolerance of a cluster with these shards, whose metadata servers tolerate the loss of `sites_of_voters` sites.
+    pub fn of_sites(self, sites_of_voters: u32) -> wire::SiteTolerance {
+        wire::SiteTolerance {
+            sites_of_shards: self.sites,
+            further_disks: self.further_disks,
+            sites_of_voters,
         }
     }
 }
@@ -107,27 +131,36 @@ fn slots<'a>(present: impl Iterator<Item = &'a (SlotIndex, DiskId)>) -> u32 {
 
 fn worst_case(map: &ClusterMap, profile: &Profile, present: &[(SlotIndex, DiskId)]) -> Tolerance {
     let readable = profile.can_read(slots(present.iter()));
-    let of = |kind| if readable { losses(map, profile, present, kind) } else { 0 };
+    let spare = if readable { present.len().saturating_sub(profile.slots_needed()) } else { 0 };
+    let shards_in = |kind| shards_by_domain(map, present, kind);
+    let at_sites = shards_in(FailureDomain::Site);
+    let further_disks = spare.saturating_sub(at_sites.first().copied().unwrap_or_default());
     Tolerance {
-        disks: of(FailureDomain::Disk),
-        nodes: of(FailureDomain::Node),
-        racks: of(FailureDomain::Rack),
+        disks: losses(&shards_in(FailureDomain::Disk), spare),
+        nodes: losses(&shards_in(FailureDomain::Node), spare),
+        racks: losses(&shards_in(FailureDomain::Rack), spare),
+        sites: losses(&at_sites, spare),
+        further_disks: u32::try_from(further_disks).unwrap_or_default(),
         readable,
     }
 }
 
-/// The loss of `n` domains is worst for the `n` domains with the most shards, so the largest domains are removed first.
-fn losses(map: &ClusterMap, profile: &Profile, present: &[(SlotIndex, DiskId)], kind: FailureDomain) -> u32 {
+/// The number of shards in each domain that has any, the largest first.
+fn shards_by_domain(map: &ClusterMap, present: &[(SlotIndex, DiskId)], kind: FailureDomain) -> Vec<usize> {
     let mut shards_in: BTreeMap<DomainRef<'_>, usize> = BTreeMap::new();
     for domain in present.iter().filter_map(|(_, disk)| map.domain_ref(kind, *disk)) {
         *shards_in.entry(domain).or_default() += 1;
     }
     let mut largest: Vec<usize> = shards_in.into_values().collect();
     largest.sort_unstable_by(|a, b| b.cmp(a));
-    let mut spare = present.len().saturating_sub(profile.slots_needed());
+    largest
+}
+
+/// The loss of `n` domains is worst for the `n` domains with the most shards, so the largest domains are removed first.
+fn losses(largest_first: &[usize], mut spare: usize) -> u32 {
     let mut domains = 0;
-    for shards in largest {
-        match spare.checked_sub(shards) {
+    for shards in largest_first {
+        match spare.checked_sub(*shards) {
             Some(left) => spare = left,
             None => break,
         }

@@ -72,7 +72,7 @@ impl Site<'_> {
         let racks = f64::from(hardware.racks);
         // If each rack has as many slots of a group as the policy allows, a slot has to stay in its rack.
         let stays = profile.failure_domain() >= FailureDomain::Rack
-            && hardware.racks as usize * profile.losses_max() == profile.slots();
+            && hardware.racks as usize * profile.domain_slots_max() == profile.slots();
         let target_share = if stays { 1.0 / racks } else { 1.0 };
         let targets = (disks * target_share - lost_disks).min(self.slots() * lost_disks / disks);
         let of_links =

@@ -179,7 +179,7 @@ fn slots_per_disk(profile: &Profile) -> u32 {
 }
 
 pub(crate) fn domains_needed(profile: &Profile) -> u32 {
-    profile.slots().div_ceil(profile.losses_max()) as u32
+    profile.slots().div_ceil(profile.domain_slots_max()) as u32
 }
 
 /// The space that the node of an empty disk would report.

@@ -36,8 +36,8 @@ impl Checkpoint {
     }
 
     pub(crate) fn tolerance(&self) -> Tolerance {
-        let Tolerated { disks, nodes, racks } = self.tolerates;
-        Tolerance { disks, nodes, racks, readable: true }
+        let Tolerated { disks, nodes, racks, sites, further_disks } = self.tolerates;
+        Tolerance { disks, nodes, racks, sites, further_disks, readable: true }
     }
 }
 
@@ -53,7 +53,8 @@ mod tests {
             r#""tolerates":{"disks":2,"nodes":2,"racks":1}}"#
         );
         let mut passed = Tally::new(0);
-        passed.tolerance = Tolerance { disks: 2, nodes: 2, racks: 1, readable: true };
+        passed.tolerance =
+            Tolerance { disks: 2, nodes: 2, racks: 1, sites: 0, further_disks: 0, readable: true };
         let mut checkpoint = Checkpoint::new(5, 9);
         checkpoint.add(GroupId(3), &passed);
         assert_eq!(serde_json::to_string(&checkpoint).unwrap(), golden);

@@ -121,8 +121,8 @@ fn slots(disks: impl Iterator<Item = u32>) -> Vec<Slot> {
 }
 
 impl From<Tolerance> for Tolerated {
-    fn from(Tolerance { disks, nodes, racks, .. }: Tolerance) -> Self {
-        Self { disks, nodes, racks }
+    fn from(Tolerance { disks, nodes, racks, sites, further_disks, .. }: Tolerance) -> Self {
+        Self { disks, nodes, racks, sites, further_disks }
     }
 }
 

@@ -139,7 +139,7 @@ impl<E: Env> Prover<E> {
         let replaced = findings.iter().filter(|finding| !finding.readable).filter(is_replaced).count() as u64;
         counts.extents_unreadable -= replaced;
         counts.extents_degraded += replaced;
-        let report = Report {
+        let mut report = Report {
             cluster: cluster.to_string(),
             began_ms: passed.began_ms,
             ended_ms: self.leader.cluster_now().as_millis(),
@@ -152,6 +152,12 @@ impl<E: Env> Prover<E> {
             naming_error: named.err().map(|error| error.to_string()),
             recoding,
         };
+        // The verdict is about shards, so a server that is down for the moment still counts.
+        let sites_of_voters = wire::MemberStatus::sites_tolerated(&status.members, |_| true);
+        let of_findings = report.findings.iter_mut().map(|finding| &mut finding.tolerates);
+        for tolerated in report.tolerates.iter_mut().chain(of_findings) {
+            tolerated.limit_sites(sites_of_voters);
+        }
         let signature = caller.env().net().sign(&report.signed_bytes())?;
         Ok(SignedReport::new(report, signature))
     }

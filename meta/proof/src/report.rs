@@ -73,6 +73,26 @@ pub struct Tolerated {
     pub nodes: u32,
     /// Racks.
     pub racks: u32,
+    /// Sites, as far as a majority of the metadata servers would be left, too.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub sites: u32,
+    /// The disks that may fail in addition to one site.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub further_disks: u32,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
+}
+
+impl Tolerated {
+    /// Takes back the promise of more sites than the metadata servers tolerate.
+    pub(crate) fn limit_sites(&mut self, sites_of_voters: u32) {
+        self.sites = self.sites.min(sites_of_voters);
+        if self.sites == 0 {
+            self.further_disks = 0;
+        }
+    }
 }
 
 /// The amounts that a proof has checked and found.

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use crate::report::{OwnerKind, Report};
 
-/// The second format adds recodings.
-const FORMATS: [&str; 2] = ["cadole proof 1", "cadole proof 2"];
+/// The second format adds recodings, and the third adds sites.
+const FORMATS: [&str; 3] = ["cadole proof 1", "cadole proof 2", "cadole proof 3"];
 
 /// A report with the signature of the operator who made it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +36,11 @@ struct Signature {
 impl Report {
     /// The oldest format that can hold the report, so that older programs verify as many reports as possible.
     fn format(&self) -> &'static str {
+        let mut tolerances =
+            self.tolerates.iter().chain(self.findings.iter().map(|finding| &finding.tolerates));
+        if tolerances.any(|tolerated| tolerated.sites > 0 || tolerated.further_disks > 0) {
+            return FORMATS[2];
+        }
         let mut owners = self.findings.iter().flat_map(|finding| &finding.objects);
         FORMATS[usize::from(self.recoding.is_some() || owners.any(|owner| owner.kind == OwnerKind::Recoded))]
     }
@@ -150,14 +155,27 @@ mod tests {
         );
     }
 
+    #[test]
+    fn golden_bytes_with_sites() {
+        let with_sites = |text: &str| {
+            text.replace(r#""nodes":1,"racks":0"#, r#""further_disks":2,"nodes":1,"racks":0,"sites":1"#)
+        };
+        let parsed = SignedReport::parse(&with_sites(&file()).replace("proof 1", "proof 3")).unwrap();
+        assert_eq!(
+            parsed.report.signed_bytes(),
+            format!("cadole proof 3\0{}", with_sites(REPORT)).as_bytes()
+        );
+    }
+
     /// A file cannot carry claims that its signature does not cover.
     #[test]
     fn additions_and_other_formats_are_refused() {
         for (from, to, error) in [
             (r#""began_ms""#, r#""verdict":"passed","began_ms""#, "duplicate field"),
             (r#""began_ms""#, r#""note":1,"began_ms""#, "unknown field"),
-            ("proof 1", "proof 3", "this version reads only"),
+            ("proof 1", "proof 4", "this version reads only"),
             ("proof 1", "proof 2", "does not fit"),
+            (r#""racks":0"#, r#""racks":0,"sites":1"#, "does not fit"),
             ("noncurrent", "recoded", "does not fit"),
             ("format", "other", "not a report"),
         ] {

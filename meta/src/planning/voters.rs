@@ -73,6 +73,25 @@ impl Voters {
         self.ids(move |member| racks.contains(&member.rack))
     }
 
+    /// The members that go away with the racks of these nodes. If these are all nodes of a site, that includes its members in racks
+    /// without a node.
+    pub fn beside(&self, map: &ClusterMap, nodes: &BTreeSet<NodeId>) -> BTreeSet<u64> {
+        let (leaving, staying): (Vec<_>, Vec<_>) =
+            present_nodes(map).partition(|node| nodes.contains(&node.id));
+        let has_site = |nodes: &[&Node], site: &str| nodes.iter().any(|node| node.site.as_str() == site);
+        let is_at_dark_site = |member: &wire::MemberStatus| {
+            member.site().is_some_and(|site| has_site(&leaving, site) && !has_site(&staying, site))
+        };
+        self.in_racks_of(map, nodes).chain(self.ids(is_at_dark_site)).collect()
+    }
+
+    /// The sites that may fail now, in addition to the members `failed`, while a majority can continue at once.
+    pub fn sites_tolerated(&self, failed: &[u64]) -> u32 {
+        wire::MemberStatus::sites_tolerated(&self.members, |status| {
+            self.is_ready(status) && status.member.as_ref().is_some_and(|member| !failed.contains(&member.id))
+        })
+    }
+
     /// The members on a host whose storage nodes are all among these.
     pub fn on_hosts_of(&self, map: &ClusterMap, nodes: &BTreeSet<NodeId>) -> impl Iterator<Item = u64> {
         self.ids(|member| {

@@ -101,6 +101,9 @@ pub fn what_if(
     }
     change.settle(&fills.after_return(&map), &mut reply);
     judge_voters(state, question, voters, &mut reply)?;
+    if let Some(sites) = &mut reply.site_tolerance {
+        sites.sites_of_voters = voters.sites_tolerated(&reply.failed_members);
+    }
     Ok(reply)
 }
 
@@ -143,10 +146,7 @@ fn judge_voters(
     reply: &mut wire::WhatIfReply,
 ) -> Result<(), Error> {
     let is_at_failed_site = |member: &wire::MemberStatus| {
-        member
-            .rack
-            .split_once('/')
-            .is_some_and(|(site, _)| question.failed_sites.iter().any(|failed| failed == site))
+        member.site().is_some_and(|site| question.failed_sites.iter().any(|failed| failed == site))
     };
     let mut failed = BTreeSet::from_iter(voters.ids(is_at_failed_site));
     for rack in &question.failed_racks {
@@ -206,6 +206,10 @@ fn judge_groups(
         }
     }
     reply.tolerance = least.map(Into::into);
+    if map.has_several_sites() {
+        // The caller adds the voters, once it knows which of them fail.
+        reply.site_tolerance = least.map(|least| least.of_sites(0));
+    }
     Ok(unreadable)
 }
 

@@ -162,12 +162,17 @@ impl<E: DaemonEnv> ServerState<E> {
                     reply.members = voters.in_racks_of(map, &nodes).collect();
                     reply.members_without_rack = voters.without_rack();
                 }
+                Daemons::Site(ref site) => {
+                    reply.members = voters.ids(|member| member.site() == Some(site)).collect();
+                    reply.members_without_rack = voters.ids(|member| member.site().is_none()).collect();
+                }
                 Daemons::Node(_) => {}
             }
             if !reply.members.is_empty() {
                 let in_racks = state.upkeep().maintenance.iter().filter(|row| row.with_rack);
                 let in_racks = in_racks.map(|row| NodeId(row.node)).collect();
-                let announced = voters.in_racks_of(map, &in_racks).filter(|id| !reply.members.contains(id));
+                let announced =
+                    voters.beside(map, &in_racks).into_iter().filter(|id| !reply.members.contains(id));
                 let stopped = Vec::from_iter(reply.members.iter().copied().chain(announced));
                 reply.obstacles.extend(voters.obstacle_to_stop(&stopped)?);
                 if self.raft.is_membership_changing() {

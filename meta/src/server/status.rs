@@ -66,6 +66,11 @@ impl<E: DaemonEnv> ServerState<E> {
             unwritable_profiles: unwritable_profiles(state),
             ..status::get_status(state, kv)?
         };
+        if state.map().has_several_sites() {
+            let sites_of_voters = self.voters(state).sites_tolerated(&[]);
+            reply.site_tolerance =
+                status::least_tolerance(state, kv)?.map(|least| least.of_sites(sites_of_voters));
+        }
         reply.metadata_shortage = self.space.room.lock().shortage();
         let fills = self.fills(state);
         let out = self.leader_state(term).liveness.last_out_disks().disks.clone();

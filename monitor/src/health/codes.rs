@@ -279,6 +279,9 @@ codes! {
     META_IN_ONE_RACK, Notice, Warning, "1h", "clusterctl meta ls",
         "Too many of the servers that keep the list of files stand in one rack.",
         "Trop de serveurs qui tiennent la liste des fichiers se trouvent dans la même armoire.";
+    META_AT_ONE_SITE, Notice, Warning, "1h", "clusterctl meta ls",
+        "The files are stored at several sites, but the servers that keep their list depend on one site.",
+        "Les fichiers sont stockés sur plusieurs sites, mais les serveurs qui en tiennent la liste dépendent d’un seul site.";
     META_RACK_UNKNOWN, Notice, Info, "1d", "clusterctl meta ls",
         "It is not known in which racks the servers stand that keep the list of files.",
         "On ignore dans quelles armoires se trouvent les serveurs qui tiennent la liste des fichiers.";

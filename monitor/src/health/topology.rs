@@ -30,6 +30,7 @@ pub(super) fn notices(status: &wire::GetStatusReply) -> impl Iterator<Item = Pro
     [
         split_rack(status),
         voters_in_one_rack(status),
+        voters_at_one_site(status),
         voters_without_rack(status),
         safer_domain(status),
         small_disks(status),
@@ -78,6 +79,25 @@ fn voters_in_one_rack(status: &wire::GetStatusReply) -> Option<Problem> {
             "start a server in another rack, then clusterctl meta add, then clusterctl meta rm",
         )
     })
+}
+
+/// The shards would survive a site, and the metadata servers would not, even if all of them were up.
+fn voters_at_one_site(status: &wire::GetStatusReply) -> Option<Problem> {
+    let shards_survive = status.site_tolerance?.sites_of_shards > 0;
+    if !shards_survive || wire::MemberStatus::sites_tolerated(&status.members, |_| true) > 0 {
+        return None;
+    }
+    let mut places = Vec::new();
+    for of in &status.members {
+        if let Some(member) = of.member.as_ref().filter(|member| member.voter) {
+            places.push(format!("meta-{} at {}", member.id, of.site().unwrap_or("an unknown site")));
+        }
+    }
+    Some(of_cluster(
+        "META_AT_ONE_SITE",
+        format!("the loss of a site may leave no majority of the metadata servers: {}", places.join(", ")),
+        "they need three sites: set `site` and `rack` in their section [meta]; start a server at a further site, then clusterctl meta add, then clusterctl meta rm",
+    ))
 }
 
 /// A trial on loopback has no racks, and an older leader knows none.

@@ -91,6 +91,11 @@ impl Metrics {
             "Bytes of readable objects, by the further disks that may fail.",
             by_tolerance,
         );
+        self.gauge(
+            "sites_tolerated",
+            "The sites whose loss the data and the metadata servers would survive now.",
+            status.site_tolerance.map(|tolerance| tolerance.sites().into()),
+        );
         for (name, help, value) in [
             (
                 "absences_announced",

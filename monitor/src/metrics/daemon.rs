@@ -2,6 +2,7 @@
 
 use env::Histogram;
 use env::rpc::Requests;
+use env::site::SiteMeter;
 use proto::level::SOFTWARE;
 use proto::{Identity, Timestamp};
 
@@ -39,6 +40,21 @@ impl Metrics {
             requests.limited().into_iter().map(|(limit, count)| (vec![label("limit", limit)], count)),
         );
         metrics
+    }
+
+    /// Adds the shards that a daemon has fetched from other sites, or has written there.
+    pub fn add_site_traffic(&mut self, meter: &SiteMeter) {
+        let mut samples = Vec::new();
+        for (site, traffic) in meter.traffic() {
+            for (direction, bytes) in [("read", traffic.read_bytes), ("written", traffic.written_bytes)] {
+                samples.push((vec![label("site", &site), label("direction", direction)], bytes));
+            }
+        }
+        self.counters(
+            "remote_shard_bytes",
+            "Bytes of shards that the daemon has read or written at another site.",
+            samples,
+        );
     }
 
     /// Adds the flushes of a daemon that stores data.

@@ -197,6 +197,16 @@ impl Page<'_> {
                 )
             }
         });
+        let sites = status.site_tolerance.filter(|_| tolerated.is_some()).map(|tolerance| match tolerance.sites() {
+            0 => language.pick(
+                "If a whole site failed now, some files might be out of reach.",
+                "Si un site entier tombait en panne maintenant, certains fichiers pourraient être inaccessibles.",
+            ),
+            _ => language.pick(
+                "All files would also survive the loss of a whole site.",
+                "Tous les fichiers survivraient aussi à la perte d’un site entier.",
+            ),
+        });
         let counts = [
             (language.pick("Storage servers", "Serveurs de stockage actifs"), nodes_up(status)),
             (language.pick("Disks", "Disques actifs"), disks_up(status)),
@@ -207,6 +217,7 @@ impl Page<'_> {
             header class=(class) {
                 h1 { (headline) }
                 @if let Some(margin) = margin { p { (margin) } }
+                @if let Some(sites) = sites { p { (sites) } }
                 dl { @for (name, (up, all)) in counts { div {
                     dt { (name) }
                     dd { @if all == 0 {

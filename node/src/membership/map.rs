@@ -14,12 +14,17 @@ use proto::{
 
 use store::Code;
 
+/// A disk that takes this long to answer is asked only if no other one can help.
+pub(crate) const DYING_LATENCY: Duration = Duration::from_secs(1);
+
 /// A disk, its node, and the address of the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DiskAt {
     pub(crate) disk: DiskId,
     pub(crate) node: NodeId,
     pub(crate) address: String,
+    /// Empty if an older leader has not named it.
+    pub(crate) site: String,
     /// 0 is best; see [`health_rank`].
     health: u8,
 }
@@ -152,20 +157,24 @@ impl Placement {
     }
 
     /// The other slots that may have their shards, the best first, each with the disks to ask in turn. Slots in
-    /// `missing` come last, since it is not recorded in which stripes they miss shards.
+    /// `missing` come last, since it is not recorded in which stripes they miss shards. Among equally healthy slots, those at the
+    /// site of `slot` come first.
     pub(crate) fn donors(
         &self,
         slot: SlotIndex,
         missing: SlotMask,
         latency: impl Fn(DiskId) -> Duration,
     ) -> Vec<(SlotIndex, Vec<&DiskAt>)> {
+        let own_site = self.place(slot).map(|place| &place.at.site);
         let mut donors: Vec<_> = (0_u8..)
             .map(SlotIndex)
             .zip(&self.places)
             .filter(|(other, _)| *other != slot)
             .map(|(other, place)| {
-                let rank =
-                    (missing.contains(other), place.at.health, place.rebuilding, latency(place.at.disk));
+                let latency = latency(place.at.disk);
+                let health =
+                    (missing.contains(other), place.at.health, place.rebuilding, latency >= DYING_LATENCY);
+                let rank = (health, Some(&place.at.site) != own_site, latency);
                 let disks: Vec<_> =
                     std::iter::once(&place.at).chain(&place.source).chain(&place.kept).collect();
                 (rank, other, disks)
@@ -179,20 +188,23 @@ impl Placement {
 fn parse_place(wire: wire::Place) -> SlotPlace {
     let rebuilding = wire.state() == wire::SlotState::Rebuilding;
     let (health, source_health) = (health_rank(wire.health()), health_rank(wire.source_health()));
+    let site = wire.site().to_owned();
     let source = (rebuilding && wire.source_disk != 0).then_some(DiskAt {
         disk: DiskId(wire.source_disk),
         node: NodeId(wire.source_node),
         address: wire.source_address.clone(),
+        site: wire.source_site.clone(),
         health: source_health,
     });
     let kept = wire.kept.into_iter().map(|kept| DiskAt {
         disk: DiskId(kept.disk),
         node: NodeId(kept.node),
         address: kept.address,
+        site: kept.site,
         health: 0,
     });
     let kept = kept.collect();
-    let at = DiskAt { disk: DiskId(wire.disk), node: NodeId(wire.node), address: wire.address, health };
+    let at = DiskAt { disk: DiskId(wire.disk), node: NodeId(wire.node), address: wire.address, site, health };
     SlotPlace {
         at,
         rebuilding,
@@ -436,6 +448,11 @@ pub(crate) mod tests {
             donors.into_iter().map(|(slot, disks)| (slot.0, numbers(disks))).collect::<Vec<_>>()
         };
         assert_eq!(donors(&placement, 2, 0), [(1, vec![12, 99]), (0, vec![11])]);
+        let mut at_sites = wire.clone();
+        for (place, rack) in at_sites.places.iter_mut().zip(["a/r1", "b/r1", "b/r2"]) {
+            *place = wire::Place { disk: place.disk, rack: rack.into(), ..wire.places[2].clone() };
+        }
+        assert_eq!(donors(&Placement::parse(at_sites).unwrap(), 2, 0), [(1, vec![12]), (0, vec![11])]);
         assert_eq!(donors(&placement, 0, 0b100), [(1, vec![12, 99]), (2, vec![13])]);
         assert_eq!(donors(&placement, 2, 0b010), [(0, vec![11]), (1, vec![12, 99])]);
         // A source of unknown health is not used for copies. A former disk that kept shards is.
@@ -444,7 +461,8 @@ pub(crate) mod tests {
         };
         assert!(sources(&placement, 1).is_empty());
         for place in [0, 1] {
-            wire.places[place].kept = vec![wire::KeptAt { disk: 98, node: 9, address: "n9:1".into() }];
+            wire.places[place].kept =
+                vec![wire::KeptAt { disk: 98, node: 9, address: "n9:1".into(), site: String::new() }];
         }
         let placement = Placement::parse(wire).unwrap();
         assert_eq!(donors(&placement, 2, 0), [(1, vec![12, 99, 98]), (0, vec![11, 98])]);

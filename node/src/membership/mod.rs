@@ -65,6 +65,7 @@ pub(crate) struct Membership<E: Env> {
 impl<E: Env> Membership<E> {
     pub(crate) fn new(env: E, options: &Options, advertised: String) -> Self {
         let local = Local::knowing(options.knows);
+        local.site().set_own(options.site.clone());
         Self {
             leader: Leader::new(Caller::new(env.clone(), local.clone()), options.metas.clone()),
             node: options.id,

@@ -73,6 +73,7 @@ pub(crate) async fn fetch<E: DaemonEnv>(
         let reply = caller.call(&target, request.into_call(), Vec::new(), READ_TIMEOUT).await;
         node.repair.latencies.note(from.disk, clock.now().since(asked_at), clock.now());
         let (head, payload) = reply.and_then(Reply::of::<wire::ReadShard>).map_err(to_failure)?;
+        caller.local().site().note_read(&from.site, payload.len());
         fetched.extend(parse(head, payload, rest)?);
     }
     Ok(fetched)

@@ -1,5 +1,5 @@
 //! Obtains the shards of a run. They are copied from a disk that had the slot before, or reconstructed from as few other shards of
-//! their stripes as possible. Among equally healthy donors, those that have answered fastest are asked.
+//! their stripes as possible. Among equally healthy donors, those at the same site and then the fastest are asked.
 //!
 //! A reconstructed shard must match the digests that the writer of its stripe left. When the digests do not match, one of the
 //! source shards has a valid checksum and wrong content. The shard is then reconstructed without that source, whose node is told.
@@ -15,14 +15,12 @@ use proto::{DiskId, ErrorCode, Failure, ShardName, SlotIndex};
 use tracing::debug;
 
 use super::fetch::{Fetched, fetch};
-use crate::membership::map::{DiskAt, Placement};
+use crate::membership::map::{DYING_LATENCY, DiskAt, Placement};
 use crate::node::Node;
 use crate::run::{ExpectedShard, bytes_of};
 use crate::scrub::parity::expected_digests;
 use crate::traffic::budget::MemoryPermit;
 
-/// A copy does not wait for a disk that takes this long to answer, while its shards can be reconstructed.
-const DYING_LATENCY: Duration = Duration::from_secs(1);
 /// The memory of an obtained shard: the shard, and its copy that is written or read back.
 const OWN_SHARDS: usize = 2;
 

@@ -14,8 +14,8 @@
 
 use super::Allowance::{Locks, Settings};
 use super::texts::{
-    bypass, daemons, key_change, loss_rules, maintenance, node_limits, one_or_all, quota, rate_limit,
-    settings, signed_change, span, task, task_change,
+    bypass, daemons, further_disks, key_change, loss_rules, maintenance, node_limits, one_or_all, quota,
+    rate_limit, settings, signed_change, span, task, task_change,
 };
 use super::{Approval, AuditContext, AuditText, ToReply, attested, record, s3_level};
 use crate::change::path;
@@ -322,14 +322,16 @@ commands! {
         }
         CreateProfile(create) {
             call: "create-profile" -> CreateProfileReply, nobody, [Operator],
-            handler: MapLayer::create_profile -> CreateProfile, id: Some(&create.command_id), level: Level::FIRST,
-            audit: Some(record("create-profile", format!("{}, k {}, m {}", quoted(&create.name), create.k, create.m))),
+            handler: MapLayer::create_profile -> CreateProfile, id: Some(&create.command_id),
+            level: if create.further_disks > 0 { Level::SITES } else { Level::FIRST },
+            audit: Some(record("create-profile", format!("{}, k {}, m {}{}", quoted(&create.name), create.k, create.m, further_disks(create.further_disks)))),
             approval: Approval::None,
         }
         SetProfile(set) {
             call: "set-profile" -> SetProfileReply, nobody, [Operator],
-            handler: profile_changes::set_profile -> Done, id: Some(&set.command_id), level: Level::TOPOLOGY,
-            audit: Some(record("set-profile", format!("{}, {}", quoted(&set.name), set.failure_domain().as_str_name()))),
+            handler: profile_changes::set_profile -> Done, id: Some(&set.command_id),
+            level: if set.further_disks > 0 { Level::SITES } else { Level::TOPOLOGY },
+            audit: Some(record("set-profile", format!("{}, {}{}", quoted(&set.name), set.failure_domain().as_str_name(), further_disks(set.further_disks)))),
             approval: Approval::None,
         }
         DeleteProfile(delete) {
@@ -357,12 +359,12 @@ commands! {
         }
         StartMaintenance(start) {
             call: "start-maintenance" -> StartMaintenanceReply, nobody, [Operator],
-            handler: MapLayer::start_maintenance -> Done, id: Some(&start.command_id), level: Level::MAINTENANCE,
+            handler: MapLayer::start_maintenance -> Done, id: Some(&start.command_id), level: level_of_maintenance(start.of.as_ref()),
             audit: Some(record("start-maintenance", maintenance(start))), approval: Approval::None,
         }
         EndMaintenance(end) {
             call: "end-maintenance" -> EndMaintenanceReply, nobody, [Operator],
-            handler: MapLayer::end_maintenance -> Done, id: Some(&end.command_id), level: Level::MAINTENANCE,
+            handler: MapLayer::end_maintenance -> Done, id: Some(&end.command_id), level: level_of_maintenance(end.of.as_ref()),
             audit: Some(record("end-maintenance", daemons(end.of.as_ref()))), approval: Approval::None,
         }
         SetNodeLimits(set) {
@@ -445,5 +447,12 @@ commands! {
         Clear(_) { handler: deletion::continue_deletion -> Done, id: None, level: Level::S3, audit: None, approval: Approval::None, }
         TendSites(_) { handler: SiteLayer::tend_sites -> Done, id: None, level: Level::VAULT, audit: None, approval: Approval::None, }
         ContinueRestore(_) { handler: restore::continue_restore -> Done, id: None, level: Level::RECOVERY, audit: None, approval: Approval::None, }
+    }
+}
+
+fn level_of_maintenance(of: Option<&wire::CanStop>) -> Level {
+    match of.and_then(|of| of.daemons.as_ref()) {
+        Some(wire::can_stop::Daemons::Site(_)) => Level::SITES,
+        _ => Level::MAINTENANCE,
     }
 }

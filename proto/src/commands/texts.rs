@@ -64,11 +64,17 @@ pub(super) fn task(begin: &wire::BeginTask) -> String {
     .concat()
 }
 
+/// Empty for 0, as in the records of the levels without that setting.
+pub(super) fn further_disks(disks: u32) -> String {
+    if disks == 0 { String::new() } else { format!(", further disks {disks}") }
+}
+
 pub(super) fn daemons(of: Option<&wire::CanStop>) -> String {
     match of.and_then(|of| of.daemons.as_ref()) {
         Some(Daemons::Meta(id)) => format!("metadata server {id}"),
         Some(Daemons::Node(id)) => format!("node {id}"),
         Some(Daemons::Rack(rack)) => format!("rack {}", quoted(rack)),
+        Some(Daemons::Site(site)) => format!("site {}", quoted(site)),
         None => String::new(),
     }
 }

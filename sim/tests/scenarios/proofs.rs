@@ -130,7 +130,10 @@ fn lost_and_wrong_shards_are_found() {
         put(cluster, "whole", 5).await;
         let report = prove(cluster, &env, Options::default()).await;
         assert_eq!((report.verdict, report.counts.bytes_read), (Verdict::Passed, 15 * SHARD_BYTES as u64));
-        assert_eq!(report.tolerates, Some(Tolerated { disks: 2, nodes: 2, racks: 1 }));
+        assert_eq!(
+            report.tolerates,
+            Some(Tolerated { disks: 2, nodes: 2, racks: 1, sites: 0, further_disks: 0 })
+        );
 
         put_faulty(cluster, &env, "lost", 1, None).await;
         put_faulty(cluster, &env, "data", 2, Some(1)).await;
@@ -138,7 +141,10 @@ fn lost_and_wrong_shards_are_found() {
         let report = prove(cluster, &env, Options { sample: Some(0), ..Options::default() }).await;
         assert_eq!(faults(&report), [("lost", Fault::Lost, Some(1), true)]);
         assert_eq!((report.verdict, report.confidence), (Verdict::Degraded, None));
-        assert_eq!(report.tolerates, Some(Tolerated { disks: 1, nodes: 1, racks: 0 }));
+        assert_eq!(
+            report.tolerates,
+            Some(Tolerated { disks: 1, nodes: 1, racks: 0, sites: 0, further_disks: 0 })
+        );
 
         world.sleep(10 * SECOND).await;
         let wrong = [("data", Fault::Wrong, Some(2), false), ("parity", Fault::Wrong, Some(5), true)];

@@ -25,6 +25,7 @@ pub(crate) struct Config {
     pub(crate) metas: Vec<String>,
     pub(crate) profile: ProfileName,
     pub(crate) sealing_key: PathBuf,
+    pub(crate) site: Option<proto::Label>,
     pub(crate) domain: Option<String>,
     #[serde(default)]
     pub(crate) public: Vec<String>,

@@ -71,6 +71,7 @@ pub(super) const COMMANDS: &[(&str, Scope, &[&str])] = &[
     ("can-stop meta", Unused, &["2"]),
     ("can-stop node", Unused, &["7"]),
     ("can-stop rack", Unused, &["r2"]),
+    ("can-stop site", Unused, &["dijon"]),
     ("maintenance start", Refused, &["node 7 --for 4h"]),
     ("maintenance ls", Refused, &[""]),
     ("maintenance end", Refused, &["node 7"]),

@@ -1,39 +1,26 @@
 //! `clusterctl profile`.
 
+mod set;
 mod shard_size;
 
 use std::str::FromStr;
 
-use anyhow::{Context, ensure};
-use placement::{ClusterMap, FailureDomain, check_group, check_hardware};
-use proto::{ByteSize, ErrorCode, Failure, InvalidInput, ProfileName, wire};
+use anyhow::Context;
+use proto::{ByteSize, InvalidInput, ProfileName, wire};
 use serde::Serialize;
 
-use crate::shared::effects;
-use crate::shared::output::{count, domain, duration, labelled, note, size, table};
+use crate::shared::output::{count, domain, note, size, table};
 use crate::shared::question::ask;
-use crate::shared::screen::fit;
 use crate::shared::session::Session;
+use crate::shared::traffic;
 
 /// The commands for profiles.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Create a profile and its placement groups.
     Create(NewProfile),
-    /// Give a profile a larger failure domain. Stored data then moves by itself. This cannot be undone.
-    Set {
-        /// Name of the profile.
-        name: ProfileName,
-        /// The new failure domain.
-        #[arg(long, value_name = "DOMAIN")]
-        failure_domain: DomainName,
-        /// Only show the plan.
-        #[arg(long)]
-        dry_run: bool,
-        /// Do not ask for confirmation.
-        #[arg(long, short)]
-        yes: bool,
-    },
+    /// Give a profile a larger failure domain, or more further disks. Stored data then moves by itself. This cannot be undone.
+    Set(set::Arguments),
     /// Remove a profile that has no bucket and no data.
     Rm {
         /// Name of the profile.
@@ -54,126 +41,10 @@ pub(crate) enum Command {
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
     match command {
         Command::Create(new) => create_profile(session, &new).await,
-        Command::Set { name, failure_domain, dry_run, yes } => {
-            set_failure_domain(session, &name, failure_domain.into(), dry_run, yes).await
-        }
+        Command::Set(arguments) => set::run(session, &arguments).await,
         Command::Rm { name, yes } => remove_profile(session, &name, yes).await,
         Command::Ls => list_profiles(session).await,
     }
-}
-
-async fn set_failure_domain(
-    session: &Session,
-    name: &ProfileName,
-    wanted: wire::Domain,
-    is_dry_run: bool,
-    yes: bool,
-) -> anyhow::Result<()> {
-    let admin = session.admin().await?;
-    let kind = domain(wanted.into());
-    let map = ClusterMap::try_from(admin.map().await?)?;
-    let (moving, all) = groups_to_move(&map, name, FailureDomain::from_wire(wanted.into())?)?;
-    let set =
-        wire::SetProfile { name: name.to_string(), failure_domain: wanted.into(), ..Default::default() };
-    let change = wire::PlanProfile { set_profile: Some(set), ..Default::default() };
-    let plan = effects::of_profile_change(&admin, change).await?.unwrap_or_default();
-    let mut lines = vec![format!(
-        "{moving} of {} of profile {name} would move slots to another {kind}",
-        count(all, "group")
-    )];
-    if plan.slots > 0 {
-        let time = match plan.limit_bytes_per_s {
-            0 => String::new(),
-            limit => format!(", in {} at {}/s", duration(plan.bytes.div_ceil(limit)), size(limit)),
-        };
-        lines.push(labelled("moves", &format!("{}, {}{time}", count(plan.slots, "slot"), size(plan.bytes))));
-    }
-    lines.extend(effects::lines(plan.effects.as_ref(), 10));
-    let text = fit(&lines.join("\n"));
-    if is_dry_run {
-        let value = DomainPlanJson {
-            name: name.as_str().to_owned(),
-            failure_domain: kind,
-            groups: all,
-            groups_to_move: moving,
-            bytes: plan.effects.as_ref().map(|_| plan.bytes),
-            effects: effects::to_json(plan.effects.as_ref()),
-        };
-        session.format.print(&value, || text);
-    } else {
-        text.lines().for_each(note);
-    }
-    if !plan.shortage.is_empty() {
-        return Err(Failure::new(ErrorCode::NoLegalPlace, plan.shortage).into());
-    }
-    effects::check(plan.effects.as_ref())?;
-    if is_dry_run {
-        return Ok(());
-    }
-    ask(
-        session,
-        yes,
-        &format!("give profile {name} the failure domain {kind} permanently, and move its data accordingly?"),
-        "add --yes",
-    )?;
-    admin.set_failure_domain(name, wanted).await?;
-    let below = admin.status().await?.groups_below_policy;
-    session.format.print(&DomainSetJson { name: name.as_str().to_owned(), failure_domain: kind, groups_below_policy: below }, || {
-        format!(
-            "profile {name} has the failure domain {kind}; {} still to move\nnext: clusterctl status --wait 86400, then clusterctl rebalance",
-            count(below, "group")
-        )
-    });
-    Ok(())
-}
-
-/// The reply of `profile set`.
-#[derive(Serialize)]
-struct DomainSetJson {
-    name: String,
-    failure_domain: &'static str,
-    groups_below_policy: u64,
-}
-
-/// The reply of `profile set --dry-run`.
-#[derive(Serialize)]
-struct DomainPlanJson {
-    name: String,
-    failure_domain: &'static str,
-    groups: u64,
-    groups_to_move: u64,
-    bytes: Option<u64>,
-    effects: Option<effects::EffectsJson>,
-}
-
-/// The number of groups that would break the new policy, and of all groups of the profile and its companion.
-fn groups_to_move(map: &ClusterMap, name: &ProfileName, wanted: FailureDomain) -> anyhow::Result<(u64, u64)> {
-    let unknown = || {
-        Failure::new(
-            ErrorCode::NoSuchProfile,
-            format!("there is no profile {name}: see `clusterctl profile ls`"),
-        )
-    };
-    let main = map.profile_named(name.as_str()).ok_or_else(unknown)?;
-    let present = main.failure_domain();
-    ensure!(
-        wanted >= present,
-        "profile {name} has the failure domain {present}, which can only become larger: create another profile, and give it to the buckets"
-    );
-    let companion = main.small().and_then(|small| map.profiles().get(&small.profile));
-    let mut moving = 0;
-    let mut all = 0;
-    for profile in [main].into_iter().chain(companion) {
-        let profile = profile.clone().with_failure_domain(wanted);
-        if wanted > present {
-            check_hardware(map, &profile).map_err(Failure::from)?;
-        }
-        for group in map.groups().values().filter(|group| group.profile == profile.id()) {
-            moving += u64::from(check_group(map, &profile, &group.slots).is_err());
-            all += 1;
-        }
-    }
-    Ok((moving, all))
 }
 
 async fn remove_profile(session: &Session, name: &ProfileName, yes: bool) -> anyhow::Result<()> {
@@ -219,6 +90,9 @@ pub(crate) struct NewProfile {
     /// The failure domain. At most m slots of a group are placed in one failure domain.
     #[arg(long, value_name = "DOMAIN", default_value = "rack")]
     failure_domain: DomainName,
+    /// With the failure domain site: the disks that may fail in addition to a whole site. A site then gets that many slots fewer.
+    #[arg(long, value_name = "DISKS", default_value_t = 0)]
+    further_disks: u32,
     /// Refuse puts, instead of storing objects below policy, while a failure domain is down.
     #[arg(long)]
     refuse_below_policy: bool,
@@ -233,6 +107,7 @@ impl NewProfile {
             local_groups: self.local_groups,
             shard_bytes,
             failure_domain: wire::Domain::from(self.failure_domain).into(),
+            further_disks: self.further_disks,
             refuse_below_policy: self.refuse_below_policy,
             ..Default::default()
         }
@@ -279,6 +154,7 @@ impl From<DomainName> for wire::Domain {
 ///
 /// When the topology cannot satisfy the profile. The error names what is missing.
 async fn create_profile(session: &Session, new: &NewProfile) -> anyhow::Result<()> {
+    require_level(session, new.further_disks).await?;
     let admin = session.admin().await?;
     let mut notes = Vec::new();
     let shard_bytes = match new.shard {
@@ -302,6 +178,21 @@ async fn create_profile(session: &Session, new: &NewProfile) -> anyhow::Result<(
     Ok(())
 }
 
+async fn require_level(session: &Session, further_disks: u32) -> anyhow::Result<()> {
+    if further_disks > 0 {
+        traffic::require_level(&session.connect().await?, "--further-disks").await?;
+    }
+    Ok(())
+}
+
+/// `rack`, or `site and 1 further disk`.
+fn policy_text(failure_domain: i32, further_disks: u32) -> String {
+    match further_disks {
+        0 => domain(failure_domain).to_owned(),
+        disks => format!("{} and {}", domain(failure_domain), count(disks.into(), "further disk")),
+    }
+}
+
 /// Prints the profiles.
 ///
 /// # Errors
@@ -318,7 +209,7 @@ async fn list_profiles(session: &Session) -> anyhow::Result<()> {
                 p.m.to_string(),
                 p.local_groups.to_string(),
                 size(p.shard_bytes.into()),
-                domain(p.failure_domain).to_owned(),
+                policy_text(p.failure_domain, p.further_disks),
                 p.min_durable.to_string(),
                 groups(p.id).to_string(),
             ]
@@ -339,6 +230,7 @@ fn profile_json(p: &wire::Profile) -> ProfileJson {
         local_groups: p.local_groups,
         shard_bytes: p.shard_bytes,
         failure_domain: domain(p.failure_domain),
+        further_disks: p.further_disks,
         min_durable: p.min_durable,
         small_bytes_max: p.small_bytes_max,
         refuse_below_policy: p.refuse_below_policy,
@@ -355,6 +247,7 @@ struct ProfileJson {
     local_groups: u32,
     shard_bytes: u32,
     failure_domain: &'static str,
+    further_disks: u32,
     min_durable: u32,
     small_bytes_max: u32,
     refuse_below_policy: bool,

@@ -70,6 +70,9 @@ fn create_command(profile: &wire::CreateProfile, shard_bytes: u32) -> String {
     if *local_groups > 0 {
         command += &format!(" --local-groups {local_groups}");
     }
+    if profile.further_disks > 0 {
+        command += &format!(" --further-disks {}", profile.further_disks);
+    }
     if profile.refuse_below_policy {
         command += " --refuse-below-policy";
     }

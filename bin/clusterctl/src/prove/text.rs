@@ -31,10 +31,15 @@ pub(crate) fn of(report: &Report) -> String {
         ("left out", "objects of up to 4 KiB, which lie in the metadata".to_owned()),
         ("confidence", confidence(report)),
     ]);
-    if let Some(Tolerated { disks, nodes, racks }) =
+    if let Some(Tolerated { disks, nodes, racks, sites, further_disks }) =
         report.tolerates.filter(|_| counts.extents_unreadable == 0)
     {
         lines.push(("tolerates", format!("the loss of {}", tolerance(disks, nodes, racks))));
+        if sites > 0 {
+            let whole =
+                proto::wire::SiteTolerance { sites_of_shards: sites, further_disks, sites_of_voters: sites };
+            lines.push(("sites", whole.to_string()));
+        }
     }
     if let Some(done) = &report.recoding {
         let (extents, ended) = (count(done.extents, "extent"), Timestamp::from_millis(done.ended_ms));

@@ -43,6 +43,26 @@ pub(crate) struct ToleranceJson {
     pub(crate) racks: u32,
 }
 
+/// The sites whose loss the whole cluster survives, and those that its shards and its metadata servers survive by themselves.
+#[derive(Serialize)]
+pub(crate) struct SiteToleranceJson {
+    sites: u32,
+    further_disks: u32,
+    sites_of_shards: u32,
+    sites_of_metas: u32,
+}
+
+impl From<proto::wire::SiteTolerance> for SiteToleranceJson {
+    fn from(tolerance: proto::wire::SiteTolerance) -> Self {
+        Self {
+            sites: tolerance.sites(),
+            further_disks: tolerance.disks_after_a_site(),
+            sites_of_shards: tolerance.sites_of_shards,
+            sites_of_metas: tolerance.sites_of_voters,
+        }
+    }
+}
+
 /// The reason why a command has failed. A command that has done a part of its work adds these fields to its reply.
 #[derive(Serialize)]
 pub(crate) struct ErrorJson {

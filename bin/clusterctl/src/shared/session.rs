@@ -160,6 +160,9 @@ impl Session {
             }
             error => error.into(),
         })?;
+        if let Some(site) = config.site {
+            cluster.set_site(site);
+        }
         Ok((cluster, config.tenant.or(own)))
     }
 }

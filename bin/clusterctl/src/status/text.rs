@@ -67,6 +67,7 @@ fn short_rows(findings: &Findings) -> Vec<Row> {
     } else if let Some(disks) = disks_tolerated(status) {
         rows.push(("losses", format!("all data tolerates the failure of {}", count(disks as u64, "disk"))));
     }
+    rows.extend(sites(status));
     rows.extend(work(findings));
     rows.extend(backup(status));
     rows.extend(oldest_copy(status));
@@ -89,6 +90,7 @@ fn all_rows(findings: &Findings) -> Vec<Row> {
     rows.extend(status.profiles.iter().map(|profile| ("", profile_text(profile))));
     rows.push(objects(status));
     rows.extend(labelled("losses", losses(status)));
+    rows.extend(sites(status));
     rows.extend(work(findings));
     if let Some(kept) = status.protection.as_ref().filter(|kept| kept.deleted_versions > 0) {
         let versions = count(kept.deleted_versions, "version");
@@ -182,6 +184,10 @@ fn notices(Findings { status, notices, .. }: &Findings) -> Option<Row> {
         all => format!("{named}, {} more", all - NOTICES_NAMED_MAX),
     };
     Some(("notices", format!("{text}: clusterctl health")))
+}
+
+fn sites(status: &wire::GetStatusReply) -> Option<Row> {
+    status.site_tolerance.map(|tolerance| ("sites", tolerance.to_string()))
 }
 
 /// The histogram of redundancy. The groups that tolerate the fewest failures come first.

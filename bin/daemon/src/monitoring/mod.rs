@@ -131,6 +131,7 @@ impl<D: Observed> Handler<D> {
         let credentials = self.host.net().credentials();
         let mut metrics =
             Metrics::of_daemon(credentials.identity(), credentials.not_after(), self.local.requests());
+        metrics.add_site_traffic(self.local.site());
         self.daemon.add_metrics(&mut metrics).await;
         metrics
     }

@@ -141,7 +141,7 @@ impl Layout<'_> {
         let counts = self.counts(group);
         let domains = tier(profile.failure_domain()).into_iter().flat_map(|tier| self.tree.of_tier(tier));
         domains
-            .map(|(at, _)| usize::from(counts[at].unsigned_abs()).saturating_sub(profile.losses_max()))
+            .map(|(at, _)| usize::from(counts[at].unsigned_abs()).saturating_sub(profile.domain_slots_max()))
             .sum()
     }
 

@@ -265,7 +265,9 @@ impl<'a> Layout<'a> {
                 self.disks.iter().map(|disk| if disk.is_usable { disk.space.weight_bytes } else { 0 }),
             );
             let mut kinds = std::iter::successors(Some(row.failure_domain()), |kind| kind.inner());
-            kinds.find_map(|kind| Shares::new(&self.tree, &sizes, row, kind))
+            let substitute = row.without_further_disks();
+            Shares::new(&self.tree, &sizes, row, row.failure_domain())
+                .or_else(|| kinds.find_map(|kind| Shares::new(&self.tree, &sizes, &substitute, kind)))
         };
         shares.get_or_init(compute).as_ref()
     }

@@ -87,7 +87,7 @@ impl Seeker<'_> {
         let profile = profiles[groups[self.group].profile].row;
         let Some(tier) = tier(profile.failure_domain()) else { return Some(false) };
         let domain = tree.paths[disk][tier];
-        let is_excess = usize::from(self.others[domain].unsigned_abs()) >= profile.losses_max();
+        let is_excess = usize::from(self.others[domain].unsigned_abs()) >= profile.domain_slots_max();
         (!is_excess || domain == tree.paths[self.from][tier]).then_some(is_excess)
     }
 

@@ -11,6 +11,7 @@ mod outages;
 mod promise;
 mod rebalancing;
 mod rebalancing_at_scale;
+mod sites;
 mod uneven;
 mod vectors;
 mod writing;

@@ -29,7 +29,7 @@ proptest! {
     /// As a search over all subsets of domains finds, for groups with lost, missing and moving slots.
     #[test]
     fn as_brute_force_finds(
-        plan in any_plan(), sites in 1..=2usize, profile in any_profile(), missing in 0..64u32,
+        plan in any_plan(), sites in 1..=4usize, profile in any_profile(), missing in 0..64u32,
         states in prop::collection::vec((0..6u8, 1..=3u64, any_health()), 10),
     ) {
         let healthy: Vec<Vec<Vec<DiskPlan>>> =
@@ -66,9 +66,13 @@ proptest! {
             prop_assert_eq!(found.disks, of(FailureDomain::Disk));
             prop_assert_eq!(found.nodes, of(FailureDomain::Node));
             prop_assert_eq!(found.racks, of(FailureDomain::Rack));
+            prop_assert_eq!(found.sites, of(FailureDomain::Site));
+            let left_without = |disks: &[DiskId], lost: &Domain| domains(FailureDomain::Site, disks).iter().filter(|site| *site != lost).count();
+            let fewest = ages.iter().flat_map(|disks| Vec::from_iter(domains(FailureDomain::Site, disks).iter().map(|site| left_without(disks, site)))).min();
+            prop_assert_eq!(found.further_disks as usize, fewest.unwrap().saturating_sub(profile.k()));
             prop_assert!(found.disks >= found.nodes && found.nodes >= found.racks);
         } else {
-            prop_assert_eq!(found, Tolerance { disks: 0, nodes: 0, racks: 0, readable: false });
+            prop_assert_eq!(found, Tolerance { disks: 0, nodes: 0, racks: 0, sites: 0, further_disks: 0, readable: false });
         }
     }
 }
@@ -81,7 +85,10 @@ fn a_legal_group_tolerates_the_loss_of_a_domain() {
     map.put_profile(rs.clone()).unwrap();
     for group in create_groups(&map, &rs, 50, GroupId(1)).unwrap() {
         let now = tolerance(&map, &rs, &group.slots, 0);
-        assert_eq!(now, Tolerance { disks: 2, nodes: 2, racks: 1, readable: true });
+        assert_eq!(
+            now,
+            Tolerance { disks: 2, nodes: 2, racks: 1, sites: 0, further_disks: 0, readable: true }
+        );
     }
 }
 

@@ -3,7 +3,7 @@
 use env::KvRead;
 use placement::{ClusterMap, Fills, Layout, Profile};
 use proto::{BucketId, wire};
-use state::features::recode::{self, Conversion, Source, is_weaker};
+use state::features::recode::{self, Conversion, Source};
 use state::{MetaState, Result};
 
 use super::job::fill_percent_max;
@@ -27,7 +27,7 @@ pub fn plan(
     recode::check_keep_time(order.keep_ms)?;
     let (conversion, from) = recode::check_recode(state, order)?;
     let to = state.profile(conversion.to)?;
-    let is_weaker = is_weaker(to, from);
+    let is_weaker = recode::weakens(state, to, from);
     // Such an order can begin only with the approval, so its plan assumes that.
     let approved = wire::Recode { may_weaken: order.may_weaken || is_weaker, ..order.clone() };
     let survey = Survey::new(state, kv, recode::check_recode(state, &approved)?.0)?;

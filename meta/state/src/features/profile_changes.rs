@@ -16,7 +16,7 @@ use crate::tenants::buckets::WriteProfiles;
 ///
 /// # Errors
 ///
-/// When the profile does not exist, the domain is smaller, or the hardware cannot give it.
+/// When the profile does not exist, the policy would be weaker, or the hardware cannot give it.
 pub fn with_larger_domain(state: &SiteLayer, set: &wire::SetProfile) -> Result<Vec<Profile>> {
     let domain = FailureDomain::from_wire(set.failure_domain)?;
     let mut changed = Vec::new();
@@ -28,8 +28,18 @@ pub fn with_larger_domain(state: &SiteLayer, set: &wire::SetProfile) -> Result<V
                 profile.failure_domain()
             )));
         }
-        changed
-            .extend((domain > profile.failure_domain()).then(|| profile.clone().with_failure_domain(domain)));
+        // The companion may have more further disks than its profile.
+        if profile.small().is_some() && (1..profile.further_disks()).contains(&set.further_disks) {
+            return Err(invalid(format!(
+                "profile {} promises {} further disks, which can only become more: create another profile, and give it to the buckets",
+                set.name,
+                profile.further_disks()
+            )));
+        }
+        let stricter = profile.at_least(domain, set.further_disks)?;
+        if stricter != *profile {
+            changed.push(stricter);
+        }
     }
     changed
         .iter()

@@ -157,6 +157,22 @@ pub fn left_of(
     Ok(missing_of(state, kv, group)?.into_iter().map(of).reduce(Tolerance::min_of).unwrap_or_else(|| of(0)))
 }
 
+/// The failures that all data tolerates now. `None` if no group has data. Visits all groups.
+///
+/// # Errors
+///
+/// Those of the store.
+pub fn least_tolerance(state: &SiteLayer, kv: &dyn KvRead) -> Result<Option<Tolerance>, StorageError> {
+    let map = state.map();
+    let mut least = None;
+    for group in map.groups().values().filter(|group| state.current_bytes(group.id) > 0) {
+        let Some(profile) = map.profiles().get(&group.profile) else { continue };
+        let left = left_of(state, kv, map, profile, group)?;
+        least = Some(left.min_of(least.unwrap_or(Tolerance::UNLIMITED)));
+    }
+    Ok(least)
+}
+
 /// The slots that single extents of the group miss, as bits. Each combination is in the result once.
 pub(crate) fn missing_of(
     state: &SiteLayer,

@@ -40,7 +40,7 @@ impl MapLayer {
             return Err(invalid(format!("the reason has more than {REASON_BYTES_MAX} bytes: shorten it")));
         }
         let nodes = self.storage_nodes(start.of.as_ref())?;
-        let is_rack = matches!(start.of.and_then(|of| of.daemons), Some(Daemons::Rack(_)));
+        let is_rack = matches!(start.of.and_then(|of| of.daemons), Some(Daemons::Rack(_) | Daemons::Site(_)));
         let since_ms = tx.now.as_millis();
         let until_ms = since_ms.saturating_add(start.duration_ms);
         self.change_upkeep(tx, |upkeep| {
@@ -112,6 +112,16 @@ pub fn nodes_meant(state: &MapLayer, daemons: &Daemons) -> Result<BTreeSet<NodeI
     match daemons {
         Daemons::Meta(_) => Ok(BTreeSet::new()),
         Daemons::Rack(name) => named(name),
+        Daemons::Site(site) => {
+            let here = BTreeSet::from_iter(
+                nodes.values().filter(|node| node.site.as_str() == site).map(|node| node.id),
+            );
+            if here.is_empty() {
+                let sentence = format!("no storage node stands at site {site:?}: see `clusterctl node ls`");
+                return Err(refuse(ErrorCode::StaleNode, sentence));
+            }
+            Ok(here)
+        }
         Daemons::Node(node) if nodes.contains_key(&NodeId(*node)) => Ok(BTreeSet::from([NodeId(*node)])),
         Daemons::Node(node) => Err(refuse(ErrorCode::StaleNode, format!("there is no storage node {node}"))),
     }

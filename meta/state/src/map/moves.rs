@@ -116,7 +116,12 @@ pub fn to_placement_with_kept(state: &MapLayer, kv: &dyn KvRead, group: &Group) 
             && let Some(node) = node
         {
             let address = node.address.clone();
-            place.kept.push(wire::KeptAt { disk: left.disk, node: node.id.0, address });
+            place.kept.push(wire::KeptAt {
+                disk: left.disk,
+                node: node.id.0,
+                address,
+                site: node.site.to_string(),
+            });
         }
     }
     Ok(placement)

@@ -190,7 +190,7 @@ impl MapLayer {
         Ok(())
     }
 
-    /// Stores a profile with a larger failure domain. Some of its groups may be below their policy then.
+    /// Stores a profile with a stricter policy. Some of its groups may be below their policy then.
     pub(crate) fn replace_profile(&mut self, tx: &mut Tx<'_>, profile: Profile) -> Result<()> {
         let groups = self.map.groups().values().filter(|group| group.profile == profile.id());
         let groups = groups.map(|group| group.id).collect();
@@ -275,14 +275,15 @@ fn parse_profiles(
             refuse_below_policy: create.refuse_below_policy,
         },
     )?;
+    let main = main.with_further_disks(create.further_disks)?;
+    let copies = Copies::of(&main);
     let block = u32::try_from(BLOCK_BYTES).unwrap_or(u32::MAX);
     let small = Profile::parse(
         small_id,
         ProfileSettings {
             name: small_name,
             k: 1,
-            // As many failures as the profile always tolerates.
-            m: u32::try_from(main.losses_max()).unwrap_or(create.m),
+            m: copies.all - 1,
             local_groups: 0,
             // A small object is one shard.
             shard_bytes: bytes_max.div_ceil(block).saturating_mul(block),
@@ -292,7 +293,32 @@ fn parse_profiles(
             refuse_below_policy: create.refuse_below_policy,
         },
     )?;
-    Ok((small, main))
+    Ok((small.with_further_disks(copies.further_disks)?, main))
+}
+
+/// The whole copies of a small object.
+#[derive(Debug, PartialEq, Eq)]
+struct Copies {
+    all: u32,
+    further_disks: u32,
+}
+
+impl Copies {
+    /// Usually the copies tolerate as many failures as the profile. A code for sites has so much parity only to survive a site, and
+    /// 10+14 would make 15 copies. So if it promises further disks, each site gets two copies, or as many as that promise needs.
+    fn of(main: &Profile) -> Self {
+        let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        let further_disks = main.further_disks();
+        let like_main = Self { all: number(main.losses_max() + 1), further_disks };
+        if further_disks == 0 {
+            return like_main;
+        }
+        // A site has fewer slots than the parity, so there are at least two sites.
+        let sites = number(main.slots().div_ceil(main.domain_slots_max())).max(2);
+        let at_each_site = (further_disks + 1).div_ceil(sites - 1).max(2);
+        let all = sites * at_each_site;
+        if all <= like_main.all { Self { all, further_disks: all - 1 - at_each_site } } else { like_main }
+    }
 }
 
 fn after(made: &[Group], first: u32) -> Result<u32> {
@@ -302,8 +328,12 @@ fn after(made: &[Group], first: u32) -> Result<u32> {
 
 fn describe(profile: &Profile) -> String {
     let small = profile.small().map_or(0, |small| small.bytes_max);
+    let further = match profile.further_disks() {
+        0 => String::new(),
+        disks => format!(", further disks {disks}"),
+    };
     format!(
-        "k {}, m {} with {} local groups, shards of {} bytes, domain {}, small up to {small} bytes, min_durable {}, refuse_below_policy {}",
+        "k {}, m {} with {} local groups, shards of {} bytes, domain {}, small up to {small} bytes, min_durable {}, refuse_below_policy {}{further}",
         profile.k(),
         profile.m(),
         profile.local_groups().count(),
@@ -316,4 +346,37 @@ fn describe(profile: &Profile) -> String {
 
 pub(crate) fn no_place(none: &NoLegalPlace) -> Error {
     refuse(ErrorCode::NoLegalPlace, none.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// These numbers are a rule of `apply`. The copies need no more sites than the code, and keep its promise.
+    #[test]
+    fn small_objects_get_few_copies_at_each_site() {
+        for (k, m, further_disks, copies, at_one_site) in [
+            (15, 9, 1, 6, 2),
+            (10, 14, 2, 6, 3),
+            (4, 6, 1, 4, 2),
+            (7, 5, 1, 6, 2),
+            (3, 3, 1, 4, 2),
+            (7, 5, 0, 6, 5),
+        ] {
+            let failure_domain = FailureDomain::Site.to_wire();
+            let create = wire::CreateProfile {
+                k,
+                m,
+                further_disks,
+                failure_domain,
+                shard_bytes: 1 << 20,
+                ..Default::default()
+            };
+            let (small, main) =
+                parse_profiles(&create, "sites".parse().unwrap(), ProfileId(1), ProfileId(2)).unwrap();
+            assert_eq!((small.slots(), small.domain_slots_max()), (copies, at_one_site), "{k}+{m}");
+            let sites = |profile: &Profile| profile.slots().div_ceil(profile.domain_slots_max());
+            assert!(sites(&small) <= sites(&main) && small.further_disks() >= further_disks, "{k}+{m}");
+        }
+    }
 }

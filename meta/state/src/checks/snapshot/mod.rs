@@ -177,9 +177,9 @@ impl<'a> Comparison<'a> {
         let code = |state: &'a SiteLayer, group| {
             state.map().profiles().get(&state.map().groups().get(group)?.profile)
         };
-        // A failure domain may become larger. A group may go with its profile, if no extent is left in it.
+        // A policy may become stricter. A group may go with its profile, if no extent is left in it.
         let is_kept = |(own, new): (&placement::Profile, &placement::Profile)| {
-            own.clone().with_failure_domain(own.failure_domain().max(new.failure_domain())) == *new
+            own.at_least(new.failure_domain(), new.further_disks()).is_ok_and(|stricter| stricter == *new)
         };
         require(
             own.map().groups().keys().all(|group| code(own, group).zip(code(new, group)).is_none_or(is_kept)),

@@ -59,9 +59,17 @@ pub enum Destination {
     Profile(ProfileId),
 }
 
-/// Whether `new` tolerates fewer losses than `old`, or has a smaller failure domain.
+/// Whether `new` tolerates fewer losses than `old`, has a smaller failure domain, or promises fewer further disks.
 pub fn is_weaker(new: &Profile, old: &Profile) -> bool {
-    new.losses_max() < old.losses_max() || new.failure_domain() < old.failure_domain()
+    new.losses_max() < old.losses_max()
+        || new.failure_domain() < old.failure_domain()
+        || new.further_disks() < old.further_disks()
+}
+
+/// Whether a recoding would make large or small objects weaker. A profile for sites may have more parity, and yet fewer copies.
+pub fn weakens(state: &SiteLayer, new: &Profile, old: &Profile) -> bool {
+    let mut pairs = state.with_companion(new.id()).zip(state.with_companion(old.id()));
+    pairs.any(|(new, old)| is_weaker(new, old))
 }
 
 /// Checks an order, apart from its approval of a weaker code. Returns it with the profile that the data has now.
@@ -129,7 +137,7 @@ pub(crate) fn begin_recode(state: &mut SiteLayer, tx: &mut Tx<'_>, order: &wire:
     if state.level() >= proto::Level::CORRECTIONS {
         check_keep_time(order.keep_ms)?;
     }
-    if is_weaker(state.profile(conversion.to)?, from) && !order.may_weaken {
+    if weakens(state, state.profile(conversion.to)?, from) && !order.may_weaken {
         let sentence = format!(
             "profile {} tolerates fewer failures than {}: add --allow-weaker, and have a second operator approve it",
             order.to,
