@@ -171,6 +171,10 @@ pub(super) async fn tolerate(cluster: &Arc<Cluster>) {
         off.iter().for_each(|node| node.process.want(true));
         cluster.world.sleep(NOTICE).await;
     }
+    if let Some(sites) = cluster.plan.sites.filter(|_| (1..u32::MAX).contains(&least.sites)) {
+        let site = sites.of_rack(racks[stream.index(racks.len())]);
+        read_without_site(cluster, site, least.further_disks, aim(cluster, &latest, &stream)).await;
+    }
     if least.disks > 0 && least.disks < u32::MAX {
         let mut disks: Vec<_> =
             nodes.iter().flat_map(|node| node.process.host().disks().into_values()).collect();
@@ -183,6 +187,31 @@ pub(super) async fn tolerate(cluster: &Arc<Cluster>) {
         cluster.world.probe("everything was read without as many disks as may be lost");
         disks.iter().for_each(|disk| disk.set_gone(false));
     }
+}
+
+/// Reads everything without the storage nodes of a site, and without further disks among `aimed`.
+async fn read_without_site(
+    cluster: &Arc<Cluster>,
+    site: u32,
+    further_disks: u32,
+    mut aimed: Vec<DiskDevice>,
+) {
+    let mut dark = cluster.nodes();
+    dark.retain(|node| node.process.is_wanted() && cluster.plan.site_of(node.rack) == site);
+    let dark_disks = Vec::from_iter(dark.iter().flat_map(|node| node.process.host().disks().into_values()));
+    aimed.retain(|disk| !dark_disks.iter().any(|other| other.is(disk)));
+    aimed.truncate(further_disks as usize);
+
+    for node in &dark {
+        node.process.want(false);
+        node.process.kill(Death::Power, Duration::ZERO);
+    }
+    aimed.iter().for_each(|disk| disk.set_gone(true));
+    cluster.world.sleep(NOTICE).await;
+    read_all(cluster, &format!("without site {site} and {} further disks", aimed.len())).await;
+    aimed.iter().for_each(|disk| disk.set_gone(false));
+    dark.iter().for_each(|node| node.process.want(true));
+    cluster.world.sleep(NOTICE).await;
 }
 
 /// The extents that [`read_all`] reads, without the replicated ones.

@@ -9,6 +9,7 @@ use proto::{Level, NodeId};
 
 use crate::world::cluster::Cluster;
 use crate::world::oracle::{self, Metadata};
+use crate::world::plan::Plan;
 use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
@@ -18,7 +19,7 @@ pub(super) const NAME: &str = "placement";
 pub(super) fn check(cluster: &Cluster, latest: &Metadata) {
     let racks: BTreeMap<NodeId, u32> = cluster.nodes().iter().map(|node| (node.id, node.rack)).collect();
     for group in latest.machine.map().groups().values() {
-        if let Err(text) = judge(latest, group, &racks) {
+        if let Err(text) = judge(&cluster.plan, latest, group, &racks) {
             let text = format!("group {} at epoch {}: {text}", group.id, group.epoch);
             cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
         }
@@ -60,7 +61,7 @@ fn explained(latest: &Metadata) -> Result<(), String> {
     if is_explained { Ok(()) } else { Err(format!("{group:?} is explained as {text}")) }
 }
 
-fn judge(latest: &Metadata, group: &Group, racks: &BTreeMap<NodeId, u32>) -> Result<(), String> {
+fn judge(plan: &Plan, latest: &Metadata, group: &Group, racks: &BTreeMap<NodeId, u32>) -> Result<(), String> {
     let map = latest.machine.map();
     let profile = map.profiles().get(&group.profile).ok_or("its profile is unknown")?;
     let legal = check_group(map, profile, &group.slots);
@@ -82,17 +83,18 @@ fn judge(latest: &Metadata, group: &Group, racks: &BTreeMap<NodeId, u32>) -> Res
         let node = map.disks().get(&slot.disk).ok_or_else(unknown)?.node;
         let rack = racks.get(&node).ok_or_else(|| format!("node {node} does not exist"))?;
         let domain = match profile.failure_domain() {
-            FailureDomain::Site | FailureDomain::Rack => u64::from(*rack),
+            FailureDomain::Site => u64::from(plan.site_of(*rack)),
+            FailureDomain::Rack => u64::from(*rack),
             FailureDomain::Node => u64::from(node.0),
             FailureDomain::Disk => continue,
         };
         *domains.entry(domain).or_insert(0) += 1;
     }
-    match domains.iter().find(|(_, slots)| **slots > profile.losses_max()) {
+    let slots_max = profile.losses_max() - profile.further_disks() as usize;
+    match domains.iter().find(|(_, slots)| **slots > slots_max) {
         Some((domain, slots)) => Err(format!(
-            "{slots} slots lie in one {} ({domain}), {} may",
+            "{slots} slots lie in one {} ({domain}), {slots_max} may",
             profile.failure_domain().name(),
-            profile.losses_max()
         )),
         None => Ok(()),
     }

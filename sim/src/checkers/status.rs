@@ -134,8 +134,9 @@ fn check_room(
     for told in &status.profiles {
         let profile = map.profile_named(&told.name).ok_or("the status has an unknown profile")?;
         let others = places.iter().filter(|(rack, ..)| !told.reserve_rack.ends_with(&format!("r{rack}")));
-        let has_reserve = told.reserve_rack.is_empty() || fits(&Vec::from_iter(others.copied()), profile, 1);
-        if !has_reserve || !fits(&places, profile, told.writable_bytes / profile.k() as u64) {
+        let has_reserve =
+            told.reserve_rack.is_empty() || fits(&cluster.plan, &Vec::from_iter(others.copied()), profile, 1);
+        if !has_reserve || !fits(&cluster.plan, &places, profile, told.writable_bytes / profile.k() as u64) {
             return Err(format!("the status promises {told:?}, and the free bytes are {places:?}"));
         }
     }

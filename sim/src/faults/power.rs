@@ -54,12 +54,19 @@ pub(super) fn all(fault: &Fault<'_>) -> Outcome {
     outcome
 }
 
-/// A rack loses power for a longer time. All its machines return at about the same time.
+/// A rack loses power for a longer time, or in a plan with sites often its whole site. All its machines return at about the same time.
 pub(super) fn rack_outage(fault: &Fault<'_>) -> Outcome {
     let Some(rack) = fault.pick(&victims::racks(fault.cluster)) else { return Outcome::Nobody };
     let lasting = fault.lasting(OUTAGE_MS_MIN, OUTAGE_MS_MAX);
-    let outcome = fault.hits(None, || format!("rack {rack} without power for {lasting:?}"));
-    for process in victims::in_rack(fault.cluster, rack) {
+    let (place, processes) = match fault.cluster.plan.sites {
+        Some(sites) if fault.draws.chance(700_000) => {
+            let site = sites.of_rack(rack);
+            (format!("site {site}"), fault.cluster.daemons_at(site))
+        }
+        _ => (format!("rack {rack}"), victims::in_rack(fault.cluster, rack)),
+    };
+    let outcome = fault.hits(None, || format!("{place} without power for {lasting:?}"));
+    for process in processes {
         process.kill(Death::Power, lasting + fault.lasting(0, 1_000));
     }
     outcome

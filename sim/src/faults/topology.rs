@@ -9,6 +9,7 @@ use proto::{NodeId, wire};
 use super::victims;
 use crate::world::cluster::{Cluster, OUT_SHARE_MAX_PERCENT};
 use crate::world::oracle::{self, Metadata};
+use crate::world::plan::Plan;
 
 /// The rack and the node of a disk, and the room that it offers.
 pub(crate) type Place = (u32, NodeId, u64);
@@ -50,7 +51,7 @@ pub(super) fn can_heal(cluster: &Cluster, latest: &Metadata) -> bool {
     let lost = Vec::from_iter(map.disks().values().filter(is_lost).map(|disk| rack_of(disk.node)));
     !is_held_back(lost.len(), lit.len(), OUT_SHARE_MAX_PERCENT)
         && lost.iter().all(|rack| lit.contains(rack))
-        && map.profiles().values().all(|profile| fits(&usable, profile, 1))
+        && map.profiles().values().all(|profile| fits(&cluster.plan, &usable, profile, 1))
 }
 
 /// Returns true if a group of each profile has legal places on the disks that exist and are in service.
@@ -59,16 +60,20 @@ pub(crate) fn has_places(cluster: &Cluster, latest: &Metadata) -> bool {
     let found = oracle::disks(cluster).by_uuid;
     let serving = map.disks().values().filter(|disk| disk.duty == AdminState::InService);
     let usable = Vec::from_iter(serving.filter_map(|disk| Some((found.get(&disk.uuid)?.rack, disk.node, 1))));
-    map.profiles().values().all(|profile| fits(&usable, profile, 1))
+    map.profiles().values().all(|profile| fits(&cluster.plan, &usable, profile, 1))
 }
 
 /// Whether these disks have legal room for stripes whose shards add up to `size` in each slot.
-pub(crate) fn fits(disks: &[Place], profile: &Profile, size: u64) -> bool {
-    usable_room(disks, profile.failure_domain(), profile.losses_max() as u64, size)
+pub(crate) fn fits(plan: &Plan, disks: &[Place], profile: &Profile, size: u64) -> bool {
+    let mut disks = disks.to_vec();
+    if profile.failure_domain() == FailureDomain::Site {
+        disks.iter_mut().for_each(|(rack, ..)| *rack = plan.site_of(*rack));
+    }
+    usable_room(&disks, profile.failure_domain(), profile.domain_slots_max() as u64, size)
         >= profile.slots() as u64 * size
 }
 
-/// A disk takes one shard of each stripe, and a domain as many as may be lost. In runs with the domain `site`, each rack is a site.
+/// A disk takes one shard of each stripe, and a domain as many as may be lost. For the domain `site`, the places name their sites.
 fn usable_room(disks: &[Place], domain: FailureDomain, losses_max: u64, size: u64) -> u64 {
     let mut rooms: BTreeMap<u32, u64> = BTreeMap::new();
     for (number, (rack, node, room)) in (0..).zip(disks) {

@@ -14,6 +14,7 @@ use super::workload::Workload;
 use crate::world::cluster::{BUCKET, Cluster, TENANT};
 use crate::world::fault_class::FaultClass;
 use crate::world::process::Process;
+use crate::world::sites;
 
 /// Interval of the heartbeat that detects pauses of the machine.
 const BEAT: Duration = Duration::from_millis(250);
@@ -29,6 +30,11 @@ pub(super) fn start(cluster: &Arc<Cluster>, workload: &Arc<Workload>, number: u3
     // These names are valid.
     let identity = identity.parse().unwrap_or_else(|error| unreachable!("{error}"));
     let host = cluster.world.add_host(&name, identity);
+    let site = cluster.plan.sites.map(|sites| {
+        let site = number % sites.count + 1;
+        sites.place(&cluster.world, &host, site);
+        site
+    });
     let stream = cluster.world.stream("load").fork(&name);
     let workers: Vec<Stream> =
         (0..cluster.plan.load.workers).map(|worker| stream.fork(&format!("worker {worker}"))).collect();
@@ -42,6 +48,7 @@ pub(super) fn start(cluster: &Arc<Cluster>, workload: &Arc<Workload>, number: u3
             cluster: cluster.clone(),
             env: env.clone(),
             is_gateway,
+            site,
             current: Default::default(),
         });
         for stream in &workers {
@@ -90,6 +97,7 @@ pub(super) struct Session {
     cluster: Arc<Cluster>,
     env: SimEnv,
     is_gateway: bool,
+    site: Option<u32>,
     current: tokio::sync::Mutex<CurrentConnection>,
 }
 
@@ -111,6 +119,9 @@ impl Session {
             options.timeout = tunables.timeout;
             options.shard_timeout = tunables.shard_timeout;
             let client = Client::connect(self.env.clone(), options).await.ok()?;
+            if let Some(site) = self.site {
+                client.set_site(sites::label(site));
+            }
             let client = if self.is_gateway { client.acting_for("") } else { client };
             client.set_extent_stripes_max(tunables.extent_stripes_max);
             client.set_part_time(tunables.part_time);

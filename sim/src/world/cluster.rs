@@ -22,6 +22,7 @@ use crate::world::late_state::LateState;
 use crate::world::oracle::Surveyed;
 use crate::world::plan::{NodePlan, Plan};
 use crate::world::process::{Process, SECOND_PORT, lock};
+use crate::world::sites::{self, SitesPlan};
 use crate::world::traffic::Traffic;
 use crate::world::traps::Traps;
 use crate::world::unrepaired_damage::UnrepairedDamage;
@@ -251,6 +252,9 @@ impl Cluster {
         let id = MetaId(self.next_meta.fetch_add(1, Ordering::Relaxed));
         let host = self.world.add_host(&format!("{}meta-{id}", self.prefix), identity(&format!("meta/{id}")));
         host.set_certificate_end(certificate_end(&host));
+        if let Some(sites) = self.plan.sites {
+            sites.place(&self.world, &host, SitesPlan::of_meta(id));
+        }
         if self.plan.has(FaultClass::Poison) {
             host.kvs().set_bugs(KvBugs { panics_at: Some(POISON), ..KvBugs::default() });
         }
@@ -316,6 +320,10 @@ impl Cluster {
     pub(crate) fn meta_options(&self, id: MetaId, host: &Host) -> meta::Options {
         let tunables = &self.plan.tunables;
         let mut options = meta::Options::new(id, format!("{}:{META_PORT}", host.address()));
+        if self.plan.sites.is_some() {
+            options.site = Some(sites::label(SitesPlan::of_meta(id)));
+            options.rack = Some(label("metadata"));
+        }
         options.raft.heartbeat = tunables.raft_heartbeat;
         options.raft.election_min = tunables.election_min;
         options.raft.election_max = tunables.election_max;
@@ -354,6 +362,9 @@ impl Cluster {
         let id = NodeId(u32::try_from(lock(&self.nodes).len()).unwrap_or(u32::MAX) + 1);
         let host = self.world.add_host(&format!("{}node-{id}", self.prefix), identity(&format!("node/{id}")));
         host.set_certificate_end(certificate_end(&host));
+        if let Some(sites) = self.plan.sites {
+            sites.place(&self.world, &host, sites.of_rack(rack));
+        }
         let mut disks = Vec::new();
         for (number, capacity) in plan.disks.iter().enumerate() {
             let path = format!("/disk-{number}");
@@ -406,10 +417,9 @@ impl Cluster {
             path: path.clone(),
             capacity: None,
         };
-        let site = if self.plan.profile.domain == "site" { rack } else { 1 };
         let mut options = node::Options::new(
             id,
-            label(&format!("s{site}")),
+            sites::label(self.plan.site_of(rack)),
             label(&format!("r{rack}")),
             format!("{}:{NODE_PORT}", host.address()),
             self.meta_addresses(),
@@ -577,6 +587,7 @@ impl Cluster {
             min_durable: plan.min_durable,
             refuse_below_policy: plan.refuse_below_policy,
             slots_per_disk: plan.slots_per_disk,
+            further_disks: self.plan.sites.map_or(0, |sites| sites.further_disks),
             ..Default::default()
         }
     }

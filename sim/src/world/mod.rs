@@ -25,6 +25,7 @@ pub mod probes;
 pub mod process;
 pub(crate) mod reach;
 pub mod recipe;
+pub mod sites;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod traffic;

@@ -15,6 +15,7 @@ use store::superblock::segment_bytes;
 use crate::world::fault_class::FaultClass;
 use crate::world::focus::Focus;
 use crate::world::limits::SmallLimits;
+use crate::world::sites::SitesPlan;
 
 /// Everything that the seed determines before the run begins.
 #[derive(Clone, Debug, Serialize)]
@@ -30,6 +31,8 @@ pub struct Plan {
     pub metas: u32,
     /// Nodes of each rack at the beginning.
     pub racks: Vec<Vec<NodePlan>>,
+    /// Sites with several racks each, and slow links between them.
+    pub sites: Option<SitesPlan>,
     /// The erasure-code profile.
     pub profile: ProfilePlan,
     /// Settings of servers and nodes.
@@ -93,7 +96,7 @@ pub struct ProfilePlan {
     pub local_groups: u32,
     /// Bytes of a full shard.
     pub shard_bytes: u32,
-    /// The failure domain: `disk`, `node`, `rack` or `site`. With `site`, each rack is a site.
+    /// The failure domain: `disk`, `node`, `rack` or `site`. With `site`, each rack is a site, unless the plan has sites.
     pub domain: &'static str,
     /// Objects up to this size are replicated.
     pub small_bytes_max: u32,
@@ -247,6 +250,7 @@ impl Plan {
             schedule,
             metas: [1, 3, 3, 3, 3, 5][stream.index(6)],
             racks,
+            sites: None,
             profile,
             tunables,
             load,
@@ -270,6 +274,7 @@ impl Plan {
         Self {
             metas: 3,
             racks: (0..3).map(|_| (0..3).map(|_| node()).collect()).collect(),
+            sites: None,
             profile: ProfilePlan {
                 k: 4,
                 m: 2,
@@ -334,6 +339,15 @@ impl Plan {
             },
             seed,
             beyond: false,
+        }
+    }
+
+    /// The site at which a rack really stands.
+    pub fn site_of(&self, rack: u32) -> u32 {
+        match self.sites {
+            Some(sites) => sites.of_rack(rack),
+            None if self.profile.domain == "site" => rack,
+            None => 1,
         }
     }
 

@@ -35,6 +35,7 @@ mod seeds;
 mod seeks;
 mod silence;
 mod single_calls;
+mod sites;
 mod small;
 mod taken;
 mod undo;

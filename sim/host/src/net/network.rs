@@ -50,6 +50,26 @@ struct Wire {
     /// The rack of each host that is behind an uplink.
     racks: BTreeMap<HostId, u32>,
     uplinks: BTreeMap<u32, Port>,
+    sites: Sites,
+}
+
+/// The sites of the hosts, and the links between them. A host without a site is close to all others.
+#[derive(Default)]
+struct Sites {
+    of_hosts: BTreeMap<HostId, u32>,
+    delay_us: u64,
+    bytes_per_s: u64,
+    /// By the sending and the receiving site.
+    links: BTreeMap<(u32, u32), Port>,
+    carried_bytes: u64,
+}
+
+impl Sites {
+    /// The sites of two hosts, if they differ.
+    fn between(&self, from: HostId, to: HostId) -> Option<(u32, u32)> {
+        let ends = (*self.of_hosts.get(&from)?, *self.of_hosts.get(&to)?);
+        (ends.0 != ends.1).then_some(ends)
+    }
 }
 
 /// The network port of a host, or the uplink of a rack. Each direction carries one write at a time.
@@ -131,10 +151,33 @@ impl Network {
         wire.uplinks.insert(rack, Port::new(uplink_bytes_per_s));
     }
 
+    /// Puts a host at a site. Each pair of sites has a link with this delay and this rate in each direction.
+    pub fn set_site(&self, host: HostId, site: u32, delay_us: u64, bytes_per_s: u64) {
+        let sites = &mut lock(&self.wire).sites;
+        sites.of_hosts.insert(host, site);
+        sites.delay_us = delay_us;
+        sites.bytes_per_s = bytes_per_s;
+    }
+
+    /// The hosts at a site.
+    pub fn hosts_at(&self, site: u32) -> Vec<HostId> {
+        lock(&self.wire).sites.of_hosts.iter().filter(|(_, at)| **at == site).map(|(host, _)| *host).collect()
+    }
+
+    /// The bytes that all links between sites have carried so far.
+    pub fn bytes_between_sites(&self) -> u64 {
+        lock(&self.wire).sites.carried_bytes
+    }
+
     /// The time at which bytes that are sent now have passed the ports of both hosts, and the uplinks between them.
     pub(super) fn carry(&self, from: HostId, to: HostId, bytes: u64, now: Duration) -> Duration {
-        let Wire { ports, racks, uplinks, .. } = &mut *lock(&self.wire);
+        let Wire { ports, racks, uplinks, sites, .. } = &mut *lock(&self.wire);
         let mut passed = now;
+        if let Some(ends) = sites.between(from, to) {
+            sites.carried_bytes += bytes;
+            let rate = sites.bytes_per_s;
+            passed = sites.links.entry(ends).or_insert_with(|| Port::new(rate)).carry(0, bytes, now);
+        }
         for (direction, host) in [from, to].into_iter().enumerate().filter(|_| from != to) {
             let rack = racks.get(&host).filter(|_| racks.get(&from) != racks.get(&to));
             for port in ports.get_mut(&host).into_iter().chain(rack.and_then(|rack| uplinks.get_mut(rack))) {
@@ -340,10 +383,11 @@ impl Network {
         let (faults, extra_us) = {
             let wire = lock(&self.wire);
             let link = if wire.links.is_empty() || from == to { None } else { wire.links.get(&(from, to)) };
+            let distance_us = wire.sites.between(from, to).map_or(0, |_| wire.sites.delay_us);
             match link.map(|state| state.link) {
                 Some(Link::Cut) => return STALLED,
-                Some(Link::Slow { extra_us }) => (wire.faults, extra_us),
-                Some(Link::Up) | None => (wire.faults, 0),
+                Some(Link::Slow { extra_us }) => (wire.faults, extra_us.saturating_add(distance_us)),
+                Some(Link::Up) | None => (wire.faults, distance_us),
             }
         };
         let (low, high) = faults.latency_us;

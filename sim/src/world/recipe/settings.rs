@@ -31,6 +31,12 @@ pub const SETTINGS: &[Setting] = &[
             *rack = rack.iter().cycle().take(count as usize).cloned().collect();
         }
     }),
+    number(
+        "sites",
+        "the number of sites, which sets the hardware and the code",
+        2..=3,
+        Plan::spread_over_sites,
+    ),
     number("parity", "the number of parity shards", 1..=4, |plan, count| plan.profile.m = count),
     number("slots", "the number of slots for each disk", 1..=20, |plan, count| {
         plan.profile.slots_per_disk = count
