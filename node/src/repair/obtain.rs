@@ -121,7 +121,7 @@ impl<E: DaemonEnv> Search<'_, E> {
     /// Reconstructs the shards from other shards of their stripes.
     async fn reconstruct(&self) -> Result<Obtained, Failure> {
         // The sources are dropped before the result is copied.
-        let memory = self.reserve(self.placement.geometry.k() + 1).await?;
+        let memory = self.reserve(self.codec.geometry().k() + 1).await?;
         let mut suspects: Vec<ShardName> = Vec::new();
         let mut shards = Vec::with_capacity(self.run.len());
         while let rest @ [_, ..] = &self.run[shards.len()..] {
@@ -148,9 +148,11 @@ impl<E: DaemonEnv> Search<'_, E> {
     }
 
     /// The writer's digests fit only the right code. Without them, the leader's word is not enough.
+    ///
+    /// The question is about the codec that decodes. The placement may have been renewed since that was made, and name the true code.
     async fn confirm_code(&self, name: &ShardName, stripe: &[(SlotIndex, Fetched)]) -> Result<(), Failure> {
         let has_digests = expected_digests(self.codec, stripe.iter().map(|(_, shard)| &shard.hint)).is_some();
-        if has_digests || self.node.membership.confirms_code(name.group, self.placement.geometry).await {
+        if has_digests || self.node.membership.confirms_code(name.group, self.codec.geometry()).await {
             return Ok(());
         }
         let text = format!("shard {name}: no majority of the metadata servers confirms its erasure code");
@@ -233,7 +235,7 @@ impl<E: DaemonEnv> Search<'_, E> {
         let tenant_tag = tenant_tag.ok_or_else(|| internal("no shard to decode from".to_owned()))?;
         let hint = hint_of_stripe(donors.iter().map(|(slot, shard)| (*slot, &shard.hint)));
         let expected_digests = expected_digests(self.codec, donors.iter().map(|(_, shard)| &shard.hint));
-        let mut shards: Vec<Option<Bytes>> = vec![None; self.placement.geometry.slots()];
+        let mut shards: Vec<Option<Bytes>> = vec![None; self.codec.geometry().slots()];
         for (slot, shard) in donors {
             if shard.tenant_tag != tenant_tag {
                 return Err(internal("shards of one stripe belong to different tenants".to_owned()));
