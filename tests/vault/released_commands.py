@@ -8,7 +8,7 @@ import tempfile
 import unittest
 
 from grammar import Command, ask_for_help, commands
-from sites import run
+from sites import DEADLINE_S, run
 
 RELEASED = f"{os.environ['RELEASED']}/clusterctl"
 PROGRAMS = ["clusterctl", "cadoled", "cadole-s3", "cadole-portal"]
@@ -84,7 +84,9 @@ def take_tour(path):
     """Runs tour.py in a network of its own, with the programs on `path`. Returns the steps."""
     with tempfile.NamedTemporaryFile() as steps:
         isolate = "unshare --mount --net --pid --fork --kill-child --mount-proc"
-        run(f"{isolate} python3 -B -W ignore::ResourceWarning -m unittest tour", env={**os.environ, "PATH": path, "STEPS": steps.name})
+        variables = {**os.environ, "PATH": path, "STEPS": steps.name}
+        # The tour has hundreds of commands, each with a deadline of its own.
+        run(f"{isolate} python3 -B -W ignore::ResourceWarning -m unittest tour", timeout=5 * DEADLINE_S, env=variables)
         return json.load(steps)
 
 

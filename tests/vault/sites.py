@@ -23,9 +23,9 @@ TENANT = "dijon"
 FAILED, PROBLEM, NEEDS_APPROVAL, UNREADABLE = 1, 4, 6, 7
 
 
-def run(line, status=0, **options):
+def run(line, status=0, timeout=DEADLINE_S, **options):
     """Runs a command whose words have no spaces. Checks its exit status, unless `status` is None."""
-    done = subprocess.run(line.split(), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DEADLINE_S, **options)
+    done = subprocess.run(line.split(), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout, **options)
     print(f"{time.strftime('%T')} $ {line}\n{done.stdout}{done.stderr}", end="")
     assert status in [None, done.returncode], f"`{line}` ended with {done.returncode}, not {status}: {done.stdout}{done.stderr}"
     return done
