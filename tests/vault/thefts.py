@@ -33,6 +33,9 @@ class Records(WithTenant):
         self.restart_gateway()
         eventually("the read is counted", lambda: self.stolen[0] in main.ctl(f"usage --traffic {TENANT}"))
         self.assertEqual(self.listed(main, self.stolen), (["payroll"], set()))
+        # The tenant is new, so only a period that begins after its creation has no gap.
+        earlier = main.json(f"tenant taken {TENANT} --by {self.stolen[0]} --since 2h", IN_DOUBT)
+        self.assertIn("uncounted", {gap["cause"] for gap in earlier["gaps"]})
         self.open_encrypted_records()
 
         bypassing, _ = main.new_key("--bypass")
