@@ -95,8 +95,11 @@ impl Placement {
 
     /// Returns `newer` with the former disks that this placement knows, since the node map does not contain them. If the node map
     /// is behind this placement, returns this placement.
+    ///
+    /// The code of a group never changes, so one of two different codes is a lie. The work keeps the code with which it has begun.
+    /// Otherwise the voters could confirm one code while the node decodes with the other.
     pub(crate) fn renewed(mut self, mut newer: Self) -> Self {
-        if newer.epoch < self.epoch {
+        if newer.epoch < self.epoch || (newer.profile, newer.geometry) != (self.profile, self.geometry) {
             return self;
         }
         for (new, old) in newer.places.iter_mut().zip(&mut self.places) {
@@ -372,6 +375,8 @@ pub(crate) mod tests {
     fn an_older_map_renews_nothing() {
         let at = |epoch| Placement::parse(placement(epoch)).unwrap();
         assert_eq!([4, 5, 6].map(|epoch| at(5).renewed(at(epoch)).epoch.0), [5, 5, 6]);
+        let with_another_code = Placement { geometry: Geometry::new(1, 1, 4096).unwrap(), ..at(6) };
+        assert_eq!(at(5).renewed(with_another_code), at(5));
     }
 
     /// A difference changes only the groups that it names. A whole page replaces all groups of its range.

@@ -8,6 +8,7 @@ mod copied_disks;
 mod disasters;
 mod doubtful;
 mod fairness;
+mod false_codes;
 mod governance;
 mod import;
 mod keys;
