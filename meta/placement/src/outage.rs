@@ -1,5 +1,5 @@
-//! Tells an outage from a loss of disks. If no disk of a rack answers, the rack has most likely lost its power or its switch. Its
-//! data returns with them.
+//! Tells an outage from a loss of disks. If no disk of a rack or a site answers, it has most likely lost its power or its
+//! switch. Its data returns with them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +8,9 @@ use proto::{DiskId, Label, NodeId};
 use crate::map::ClusterMap;
 use crate::topology::{AdminState, Disk, Health};
 
-/// The state of one rack.
+/// The state of one rack, or of one site.
 #[derive(Default)]
-struct Rack {
+struct Area {
     is_there: bool,
     /// Nodes with missed disks.
     nodes: BTreeSet<NodeId>,
@@ -46,20 +46,26 @@ pub fn disks_in_outage(
     }
 }
 
-/// The disks that are down together with their whole rack. No disk of such a rack is up, and its missed disks are on at least two
-/// nodes. If only one node is missed, that node has failed, and not the rack.
+/// The disks that are down together with their whole rack or site. No disk there is up, and the missed disks are on at least two
+/// nodes. If only one node is missed, that node has failed, and not its rack.
 pub fn disks_in_dark_racks(map: &ClusterMap, is_missed: impl Fn(&Disk) -> bool) -> BTreeSet<DiskId> {
-    let mut racks: BTreeMap<(&Label, &Label), Rack> = BTreeMap::new();
+    // The key of a whole site has no rack. A site counts by itself, since each of its racks may have a single node.
+    let mut areas: BTreeMap<(&Label, Option<&Label>), Area> = BTreeMap::new();
+    let has_several_sites = map.has_several_sites();
     for disk in map.disks().values().filter(|disk| disk.duty != AdminState::Retired) {
         let Some(node) = map.nodes().get(&disk.node) else { continue };
-        let rack = racks.entry((&node.site, &node.rack)).or_default();
-        if map.disk_health(disk.id) != Health::Down {
-            rack.is_there = true;
-        } else if is_missed(disk) {
-            rack.nodes.insert(disk.node);
-            rack.disks.insert(disk.id);
+        let is_down = map.disk_health(disk.id) == Health::Down;
+        let keys = [(&node.site, Some(&node.rack)), (&node.site, None)];
+        for key in keys.into_iter().take(if has_several_sites { 2 } else { 1 }) {
+            let area = areas.entry(key).or_default();
+            if !is_down {
+                area.is_there = true;
+            } else if is_missed(disk) {
+                area.nodes.insert(disk.node);
+                area.disks.insert(disk.id);
+            }
         }
     }
-    let dark = racks.into_values().filter(|rack| !rack.is_there && rack.nodes.len() > 1);
-    dark.flat_map(|rack| rack.disks).collect()
+    let dark = areas.into_values().filter(|area| !area.is_there && area.nodes.len() > 1);
+    dark.flat_map(|area| area.disks).collect()
 }

@@ -37,6 +37,17 @@ fn dark_racks() {
     assert_eq!(dark(&map), [1, 2, 3, 4]);
 }
 
+/// Each rack has one node, so no rack alone is an outage. A whole site is.
+#[test]
+fn dark_sites() {
+    let mut map = map(&even(4, 1, 1), 2);
+    set_health(&mut map, DiskId(1), Health::Down);
+    set_health(&mut map, DiskId(2), Health::Down);
+    assert_eq!(dark(&map), [], "one node at each site");
+    set_health(&mut map, DiskId(3), Health::Down);
+    assert_eq!(dark(&map), [1, 3]);
+}
+
 /// During a standstill, groups can be formed only from enough disks that serve and have room.
 #[test]
 fn groups_during_a_standstill() {
