@@ -78,6 +78,12 @@ struct HardwareOptions {
     /// The number of equal racks, or of sites with the failure domain site.
     #[arg(long)]
     racks: Option<u32>,
+    /// The number of equal sites that store shards, instead of --racks. The plan survives the loss of one.
+    #[arg(long, conflicts_with_all = ["racks", "failure_domain"])]
+    sites: Option<u32>,
+    /// The disks that may fail in addition to a site. Codes for sites are then compared, too. Default: 1 with --sites.
+    #[arg(long, value_name = "COUNT")]
+    further_disks: Option<u32>,
     /// The capacity of a disk.
     #[arg(long = "disk-size", alias = "disk", value_name = "SIZE")]
     disk: Option<ByteSize>,
@@ -204,11 +210,13 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         "the cluster has no data of its own to start from: add --data and --objects"
     );
     let mut profiles = present.as_ref().map_or_else(Vec::new, |present| present.profiles.clone());
-    profiles.extend(if arguments.profile.is_empty() {
-        planner::usual_profiles()
-    } else {
-        arguments.profile.clone()
-    });
+    profiles.extend(arguments.profile.iter().cloned());
+    if arguments.profile.is_empty() {
+        profiles.extend(planner::usual_profiles());
+        if wish.hardware.further_disks > 0 {
+            profiles.extend(planner::profiles_for_sites());
+        }
+    }
     let comparison = Comparison::new(wish, profiles, present)
         .unwrap_or_else(|error| clap::Error::raw(ErrorKind::ValueValidation, format!("{error}\n")).exit());
     if let Some(language) = &arguments.html {
@@ -233,7 +241,7 @@ impl Arguments {
         let options = [
             ("--data", self.demand.data.is_none()),
             ("--objects", self.demand.objects.is_none() && self.demand.object_size.is_none()),
-            ("--racks", self.hardware.racks.is_none()),
+            ("--racks", self.hardware.racks.is_none() && self.hardware.sites.is_none()),
             ("--disk-size", self.hardware.disk.is_none()),
         ];
         options.into_iter().filter_map(|(name, is_missing)| is_missing.then_some(name)).collect()
@@ -272,6 +280,15 @@ impl Arguments {
         if let Some(domain) = hardware.failure_domain {
             wish.hardware.failure_domain = FailureDomain::from_wire(wire::Domain::from(domain).into())?;
         }
+        if let Some(sites) = hardware.sites {
+            wish.hardware.racks = sites;
+            wish.hardware.failure_domain = FailureDomain::Site;
+            wish.hardware.further_disks = wish.hardware.further_disks.max(1);
+        } else if wish.hardware.failure_domain != FailureDomain::Site {
+            // The cluster's own figure goes with its failure domain.
+            wish.hardware.further_disks = 0;
+        }
+        set(&mut wish.hardware.further_disks, hardware.further_disks);
         wish.vault_days = demand.vault_days;
         wish.costs = Costs {
             disk_price: costs.disk_price,

@@ -27,6 +27,7 @@
 //! Left to others: deciding when a disk is down (the metadata service), and moving the data (the nodes).
 
 mod check;
+mod copies;
 mod create;
 mod domain;
 mod explain;
@@ -54,6 +55,7 @@ mod usage;
 mod write;
 
 pub use check::{Violation, check_group};
+pub use copies::Copies;
 pub use create::{
     SLOTS_PER_DISK, check_hardware, create_groups, create_spread_groups, create_substitutes, groups_wanted,
 };

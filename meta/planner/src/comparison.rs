@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use placement::Profile;
 use proto::InvalidInput;
 
-use crate::{Gain, Obstacle, Present, Proposal, Wish, profile_named, usual_profiles};
+use crate::{Gain, Obstacle, Present, Proposal, Wish, profile_named, profiles_for_sites, usual_profiles};
 
 /// The largest state of one Raft group; see `docs/operators/set-up/sizing.md`.
 pub(crate) const METADATA_BYTES_MAX: f64 = 250e9;
@@ -75,12 +75,27 @@ fn evaluate(wish: &Wish, profiles: &[Profile], present: Option<&Present>) -> Vec
         let is_same =
             |known: &Candidate| known.profile.same_code(profile) || known.profile.name() == profile.name();
         if !candidates.iter().any(is_same) {
-            let profile = profile.clone().with_failure_domain(wish.hardware.failure_domain);
-            let gain = present.and_then(|present| present.gain(wish, &profile));
-            candidates.push(Candidate { proposal: Proposal::new(wish, &profile), gain, profile });
+            candidates.push(Candidate::new(wish, profile, present));
         }
     }
     candidates
+}
+
+impl Candidate {
+    /// The candidate with the code of `profile`, and the policy of the wish.
+    fn new(wish: &Wish, profile: &Profile, present: Option<&Present>) -> Self {
+        let further_disks = wish.hardware.further_disks;
+        let profile = profile.clone().with_failure_domain(wish.hardware.failure_domain);
+        let Ok(profile) = profile.clone().with_further_disks(further_disks) else {
+            return Self {
+                profile,
+                proposal: Err(Obstacle::Parity { needed: further_disks + 1 }),
+                gain: None,
+            };
+        };
+        let gain = present.and_then(|present| present.gain(wish, &profile));
+        Self { proposal: Proposal::new(wish, &profile), gain, profile }
+    }
 }
 
 /// Another profile needs no other kind of hardware, so that change comes before larger disks and more racks.
@@ -89,7 +104,11 @@ fn judge(wish: &Wish, candidates: &[Candidate]) -> Result<String, Obstacle> {
     if let Some(profile) = recommend(wish, candidates) {
         return Ok(profile.name().to_string());
     }
-    for mut others in [usual_profiles(), RARE_PROFILES.into_iter().flat_map(profile_named).collect()] {
+    let mut rare = Vec::from_iter(RARE_PROFILES.into_iter().flat_map(profile_named));
+    if wish.hardware.further_disks > 0 {
+        rare.extend(profiles_for_sites());
+    }
+    for mut others in [usual_profiles(), rare] {
         others.retain(|other| !candidates.iter().any(|known| known.profile.same_code(other)));
         if let Some(profile) = recommend(wish, &evaluate(wish, &others, None)) {
             return Err(Obstacle::Profile { name: profile.name().to_string() });

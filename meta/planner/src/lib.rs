@@ -28,7 +28,7 @@ pub use proposal::Proposal;
 pub use repair::{Bottleneck, Repair};
 pub use restore::Restore;
 pub use risk::Risk;
-pub use shape::{profile_named, usual_profiles};
+pub use shape::{profile_named, profiles_for_sites, usual_profiles};
 pub use site::{Limit, Room, Site};
 pub use wish::{Costs, Demand, Hardware, Wish};
 

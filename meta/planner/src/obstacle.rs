@@ -24,6 +24,11 @@ pub enum Obstacle {
         /// The number of racks that is enough.
         needed: u32,
     },
+    /// The code has too little parity for a site and the further disks.
+    Parity {
+        /// The number of parity shards that is enough, given enough sites.
+        needed: u32,
+    },
     /// Even the safest profile exceeds the accepted risk.
     Risk {
         /// Its yearly risk is at most one in this number.
@@ -57,6 +62,10 @@ impl Obstacle {
                 )
             }
             Self::Racks { needed } => language.count((*needed).into(), "rack", "baie"),
+            Self::Parity { needed } => language.pick(
+                format!("at least {needed} parity shards"),
+                format!("au moins {needed} parts de redondance"),
+            ),
             Self::Risk { one_in } => {
                 let number = language.number(*one_in);
                 language.pick(

@@ -82,6 +82,7 @@ impl Present {
         let objects = tenants.iter().map(|tenant| tenant.objects + tenant.older_versions).sum();
         let mut wish = Wish::new(bytes, objects, racks.len() as u32, disk_bytes);
         wish.hardware.failure_domain = domain;
+        wish.hardware.further_disks = profiles.iter().map(Profile::further_disks).max().unwrap_or(0);
         wish.hardware.bays =
             hardware.nodes().keys().map(|node| hardware.disks_of(*node).count() as u32).fold(1, u32::max);
         adopt_settings(&mut wish, status);

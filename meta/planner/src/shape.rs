@@ -1,6 +1,6 @@
 //! Profiles by name, and the shards that a profile makes of the mean object.
 
-use placement::{FailureDomain, Profile, ProfileSettings, SmallObjects};
+use placement::{Copies, FailureDomain, Profile, ProfileSettings, SmallObjects};
 use proto::limits::{RUN_BYTES_MAX, RUN_SHARDS_MAX, SHARD_BYTES_DEFAULT, SMALL_BYTES_MAX_DEFAULT};
 use proto::{InvalidInput, ProfileId, wire};
 
@@ -39,6 +39,11 @@ pub fn usual_profiles() -> Vec<Profile> {
     ["rs-4-2", "rs-8-3", "rs-8-4", "rs-14-4", "rs-20-4"].into_iter().flat_map(profile_named).collect()
 }
 
+/// The profiles that the planner also compares if a site and further disks should be tolerated. Those for two sites come first.
+pub fn profiles_for_sites() -> Vec<Profile> {
+    ["rs-4-6", "rs-10-14", "rs-7-5", "rs-15-9", "rs-12-6"].into_iter().flat_map(profile_named).collect()
+}
+
 /// The shards of the mean object.
 #[derive(Clone, Debug)]
 pub(crate) struct Shape {
@@ -55,10 +60,12 @@ pub(crate) struct Shape {
 impl Shape {
     pub(crate) fn new(chosen: &Profile, object_bytes: f64) -> Result<Self, InvalidInput> {
         let object_bytes = (object_bytes as u64).max(1);
+        let copies = Copies::of(chosen);
         let profile = match chosen.small() {
             Some(small) if object_bytes <= small.bytes_max.into() => Profile::try_from(wire::Profile {
                 k: 1,
-                m: chosen.losses_max() as u32,
+                m: copies.all - 1,
+                further_disks: copies.further_disks,
                 local_groups: 0,
                 min_durable: 0,
                 ..wire::Profile::from(chosen)

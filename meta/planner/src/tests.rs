@@ -243,3 +243,23 @@ fn the_page_has_the_table() {
         assert_eq!(page.matches("<figure").count(), 2);
     }
 }
+
+/// Further disks lower the slots of a site, so they need the codes that are made for sites.
+#[test]
+fn sites_get_a_code_that_leaves_the_further_disks() {
+    for (sites, further_disks, expected) in [(2, 2, "rs-10-14"), (3, 1, "rs-15-9")] {
+        let mut wish = Wish::new(1_800 * TB, 100_000_000, sites, 20 * TB);
+        wish.hardware.failure_domain = FailureDomain::Site;
+        wish.hardware.further_disks = further_disks;
+        let profiles = [usual_profiles(), profiles_for_sites()].concat();
+        let comparison = Comparison::new(wish.clone(), profiles, None).unwrap();
+        assert_eq!(comparison.verdict.as_deref(), Ok(expected), "{sites} sites");
+        assert_eq!(comparison.recommended().unwrap().1.risk.disks_after_rack, Some(further_disks));
+        let notes = report::Report::new(&comparison, Language::English).notes.concat();
+        assert!(notes.contains(&format!("--further-disks {further_disks}")), "{notes}");
+        assert_eq!(notes.contains("third metadata server"), sites == 2, "{notes}");
+
+        let too_little_parity = compare(&wish, &["rs-4-1"]).candidates.remove(0).proposal;
+        assert_eq!(too_little_parity.unwrap_err(), Obstacle::Parity { needed: further_disks + 1 });
+    }
+}

@@ -59,6 +59,8 @@ pub struct Hardware {
     pub racks: u32,
     /// The failure domain of the profiles.
     pub failure_domain: FailureDomain,
+    /// The disks that may fail in addition to a site.
+    pub further_disks: u32,
     /// The capacity of a disk.
     pub disk_bytes: u64,
     /// The most disks of a node.
@@ -113,6 +115,7 @@ impl Wish {
             hardware: Hardware {
                 racks,
                 failure_domain: FailureDomain::Rack,
+                further_disks: 0,
                 disk_bytes,
                 bays: 12,
                 disk_bytes_per_s: 200_000_000,
@@ -161,7 +164,12 @@ impl Wish {
                 demand.stored_bytes() <= DATA_BYTES_MAX,
                 "the data would exceed 1000 PB: lower --data, --growth, --years or --deleted",
             ),
-            ((1..=200).contains(&hardware.racks), "--racks must be from 1 to 200"),
+            ((1..=200).contains(&hardware.racks), "--racks must be from 1 to 200, and so must --sites"),
+            (
+                hardware.further_disks == 0 || hardware.failure_domain == FailureDomain::Site,
+                "--further-disks needs --sites",
+            ),
+            (hardware.further_disks <= 16, "--further-disks must be at most 16"),
             ((1..=256).contains(&hardware.bays), "--bays must be from 1 to 256"),
             (
                 (64 << 20..=1 << 50).contains(&hardware.disk_bytes),

@@ -83,6 +83,32 @@ pub(super) fn purchase(proposal: &Proposal, language: Language) -> String {
     text
 }
 
+/// The plan counts only disks, but a site is survived only with a majority of the metadata servers.
+fn about_sites(comparison: &Comparison, language: Language) -> Vec<String> {
+    let hardware = &comparison.wish.hardware;
+    let mut lines = vec![language.pick(
+        "Each rack of this plan stands for a whole site. The cluster survives its loss only if the metadata servers stand at three sites.",
+        "Chaque baie de ce plan représente un site entier. Le cluster ne survit à sa perte que si les serveurs de métadonnées occupent trois sites.",
+    ).to_owned()];
+    if hardware.racks == 2 {
+        let third = language.pick(
+            "So put the third metadata server at a further site, which needs no disks for shards.",
+            "Placez donc le troisième serveur de métadonnées sur un autre site, sans disques de données.",
+        );
+        lines.push(third.to_owned());
+    }
+    if hardware.further_disks > 0 {
+        let options = format!("--failure-domain site --further-disks {}", hardware.further_disks);
+        lines.push(
+            language.pick(
+                format!("Create the profile with {options}."),
+                format!("Créez le profil avec {options}."),
+            ),
+        );
+    }
+    lines
+}
+
 pub(super) fn notes(comparison: &Comparison, language: Language) -> Vec<String> {
     let demand = &comparison.wish.demand;
     let risk = odds(language, comparison.wish.risk_max);
@@ -106,7 +132,16 @@ pub(super) fn notes(comparison: &Comparison, language: Language) -> Vec<String> 
         ));
     }
     let hardware = &comparison.wish.hardware;
-    if demand.object_bytes() <= SMALL_BYTES_MAX_DEFAULT.into() {
+    if hardware.failure_domain == FailureDomain::Site {
+        lines.extend(about_sites(comparison, language));
+    }
+    if demand.object_bytes() <= SMALL_BYTES_MAX_DEFAULT.into() && hardware.further_disks > 0 {
+        let replicated = language.pick(
+            "Objects this small are replicated, with two or more copies at each site.",
+            "Des objets aussi petits sont répliqués, avec deux copies ou plus sur chaque site.",
+        );
+        lines.push(replicated.to_owned());
+    } else if demand.object_bytes() <= SMALL_BYTES_MAX_DEFAULT.into() {
         let replicated = language.pick(
             "Objects this small are replicated, with one further copy for each parity shard of the profile.",
             "Des objets aussi petits sont répliqués, avec une copie de plus par part de redondance du profil.",

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use placement::{
-    Avoid, ClusterMap, FailureDomain, Group, Growth, NoLegalPlace, Profile, ProfileSettings, SLOTS_PER_DISK,
-    SmallObjects, check_hardware, create_groups, create_spread_groups, create_substitutes, groups_wanted,
-    pick_for_write,
+    Avoid, ClusterMap, Copies, FailureDomain, Group, Growth, NoLegalPlace, Profile, ProfileSettings,
+    SLOTS_PER_DISK, SmallObjects, check_hardware, create_groups, create_spread_groups, create_substitutes,
+    groups_wanted, pick_for_write,
 };
 use proto::limits::{BLOCK_BYTES, NAME_BYTES_MAX, SMALL_BYTES_MAX_DEFAULT};
 use proto::{ErrorCode, GroupId, Level, ProfileId, ProfileName, wire};
@@ -294,31 +294,6 @@ fn parse_profiles(
         },
     )?;
     Ok((small.with_further_disks(copies.further_disks)?, main))
-}
-
-/// The whole copies of a small object.
-#[derive(Debug, PartialEq, Eq)]
-struct Copies {
-    all: u32,
-    further_disks: u32,
-}
-
-impl Copies {
-    /// Usually the copies tolerate as many failures as the profile. A code for sites has so much parity only to survive a site, and
-    /// 10+14 would make 15 copies. So if it promises further disks, each site gets two copies, or as many as that promise needs.
-    fn of(main: &Profile) -> Self {
-        let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-        let further_disks = main.further_disks();
-        let like_main = Self { all: number(main.losses_max() + 1), further_disks };
-        if further_disks == 0 {
-            return like_main;
-        }
-        // A site has fewer slots than the parity, so there are at least two sites.
-        let sites = number(main.slots().div_ceil(main.domain_slots_max())).max(2);
-        let at_each_site = (further_disks + 1).div_ceil(sites - 1).max(2);
-        let all = sites * at_each_site;
-        if all <= like_main.all { Self { all, further_disks: all - 1 - at_each_site } } else { like_main }
-    }
 }
 
 fn after(made: &[Group], first: u32) -> Result<u32> {
