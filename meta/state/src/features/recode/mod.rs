@@ -192,7 +192,11 @@ pub fn destination(
     {
         None => Destination::Stays,
         Some((old, new)) if is_weaker(new, old) && !(conversion.may_weaken && is_own) => {
-            Destination::StaysStronger
+            // A profile for sites keeps few copies of small objects. Its stripes may still be as strong as the old ones.
+            match state.map().profiles().get(&conversion.to) {
+                Some(main) if !is_weaker(main, old) => Destination::Profile(main.id()),
+                _ => Destination::StaysStronger,
+            }
         }
         Some((_, new)) => Destination::Profile(new.id()),
     }
