@@ -18,7 +18,9 @@ use crate::error::{DeleteError, Error, GetError, PutError, SourceError};
 use crate::get::ObjectStream;
 use crate::listing::{ListOptions, Listing, VersionsPage};
 use crate::memory::Lender;
-use crate::object::{ObjectInfo, ObjectStat, Precondition, Receipt, S3Object, check_metadata};
+use crate::object::{
+    FullReceipt, ObjectInfo, ObjectStat, Precondition, Receipt, S3Object, SiteTolerance, check_metadata,
+};
 use crate::options::{GetOptions, PutOptions};
 use crate::put::Put;
 use crate::put::parts::Parts;
@@ -130,6 +132,28 @@ impl<E: Env> Bucket<E> {
         S: Source,
         F: Future<Output = Result<Option<wire::S3Facts>, SourceError>> + Send,
     {
+        let FullReceipt { receipt, versioning, .. } =
+            self.put_in_full(key, source, options, known, facts).await?;
+        Ok((receipt, versioning))
+    }
+
+    /// Puts an object like [`put_with_sums`](Self::put_with_sums). The receipt also names the sites that the object tolerates.
+    ///
+    /// # Errors
+    ///
+    /// See [`PutError`]. An error of `facts` becomes [`PutError::Source`].
+    pub async fn put_in_full<S, F>(
+        &self,
+        key: &ObjectKey,
+        source: S,
+        options: PutOptions,
+        known: Option<&wire::S3Facts>,
+        facts: F,
+    ) -> Result<FullReceipt, PutError>
+    where
+        S: Source,
+        F: Future<Output = Result<Option<wire::S3Facts>, SourceError>> + Send,
+    {
         check_metadata(&options.content_type, &options.user_metadata)?;
         // An object that comes in one request has the salt 0.
         let encryption = known.and_then(|known| known.encryption.clone());
@@ -164,7 +188,9 @@ impl<E: Env> Bucket<E> {
     {
         check_metadata(&options.content_type, &options.user_metadata)?;
         let put = Put::new(self, key, options);
-        put.encrypted(encryption).run(source, None, facts).await
+        let FullReceipt { receipt, versioning, .. } =
+            put.encrypted(encryption).run(source, None, facts).await?;
+        Ok((receipt, versioning))
     }
 
     /// Opens the object under `key`, or a range of it. The stream returns the bytes as they arrive.
@@ -237,19 +263,29 @@ impl<E: Env> Bucket<E> {
     ///
     /// See [`GetError`].
     pub async fn stat(&self, key: &ObjectKey) -> Result<ObjectStat, GetError> {
+        Ok(self.stat_with_sites(key).await?.0)
+    }
+
+    /// Like [`stat`](Self::stat), with the sites that the object tolerates now.
+    ///
+    /// # Errors
+    ///
+    /// See [`GetError`].
+    pub async fn stat_with_sites(&self, key: &ObjectKey) -> Result<(ObjectStat, SiteTolerance), GetError> {
         let reply = self.get_object(key, Some(0), false, None).await?;
         let object = reply.object.ok_or_else(|| Error::odd_reply("get-object"))?;
         if object.is_marker {
             let text = format!("there is no object under {key:?}: it was deleted");
             return Err(Error::Refused(Failure::new(ErrorCode::NoSuchObject, text)).into());
         }
-        Ok(ObjectStat {
+        let stat = ObjectStat {
             info: ObjectInfo::parse(object).map_err(Error::from)?,
             tolerates: reply.tolerance.unwrap_or_default().into(),
             is_inline: reply.extents.is_empty(),
             extents: reply.extents,
             placements: reply.placements,
-        })
+        };
+        Ok((stat, SiteTolerance::from_wire(reply.site_tolerance)))
     }
 
     /// Deletes the object under `key`. Returns false when there was none. If the future is dropped, the object

@@ -115,7 +115,9 @@ pub use get::ObjectStream;
 pub use listing::{ListOptions, Listing, Page, S3ObjectPage, VersionsPage};
 #[doc(hidden)]
 pub use memory::Lender;
-pub use object::{ObjectInfo, ObjectStat, Precondition, Receipt, S3Object, Tolerance};
+pub use object::{
+    FullReceipt, ObjectInfo, ObjectStat, Precondition, Receipt, S3Object, SiteTolerance, Tolerance,
+};
 pub use options::{GetOptions, Options, PutOptions};
 #[doc(hidden)]
 pub use put::{commit_error, span::Span};

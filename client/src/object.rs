@@ -151,6 +151,12 @@ pub struct Receipt {
 impl fmt::Display for Receipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "tolerates: {}", self.tolerates)?;
+        self.write_remarks(f)
+    }
+}
+
+impl Receipt {
+    fn write_remarks(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.below_policy {
             f.write_str(" (below the profile's policy until its failure domains are back)")?;
         }
@@ -159,6 +165,72 @@ impl fmt::Display for Receipt {
             1 => f.write_str(" (1 slot still to be filled)"),
             more => write!(f, " ({more} slots still to be filled)"),
         }
+    }
+}
+
+/// The sites that may be lost at the same time, while the object stays readable.
+///
+/// This covers the metadata servers, too. Both numbers are 0 in a cluster at one site.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SiteTolerance {
+    /// Number of sites, whichever they are.
+    pub sites: u32,
+    /// Number of disks that may fail in addition to one site.
+    pub further_disks: u32,
+}
+
+impl SiteTolerance {
+    /// The promise of a reply that may have none.
+    #[doc(hidden)]
+    pub fn from_wire(wire: Option<wire::SiteTolerance>) -> Self {
+        let wire = wire.unwrap_or_default();
+        Self { sites: wire.sites(), further_disks: wire.disks_after_a_site() }
+    }
+
+    /// The losses that both tolerate.
+    #[must_use]
+    pub fn min_of(self, other: Self) -> Self {
+        Self {
+            sites: self.sites.min(other.sites),
+            further_disks: self.further_disks.min(other.further_disks),
+        }
+    }
+}
+
+/// `1 site and 2 further disks`.
+impl fmt::Display for SiteTolerance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.sites, self.further_disks) {
+            (0, _) => f.write_str("no site"),
+            (1, 0) => f.write_str("1 site"),
+            (1, 1) => f.write_str("1 site and 1 further disk"),
+            (1, disks) => write!(f, "1 site and {disks} further disks"),
+            (sites, _) => write!(f, "{sites} sites"),
+        }
+    }
+}
+
+/// A [`Receipt`], with the facts for which that type has no fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FullReceipt {
+    /// The version, its size, and the disks and racks that it tolerates.
+    pub receipt: Receipt,
+    /// The sites that the object tolerates now.
+    pub sites: SiteTolerance,
+    /// The versioning state of the bucket.
+    pub versioning: wire::Versioning,
+}
+
+/// `tolerates: 4 disks, 2 racks, or 1 site and 1 further disk`. If no site is tolerated, this is the text of the [`Receipt`].
+impl fmt::Display for FullReceipt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "tolerates: {}", self.receipt.tolerates)?;
+        if self.sites.sites > 0 {
+            write!(f, ", or {}", self.sites)?;
+        }
+        self.receipt.write_remarks(f)
     }
 }
 

@@ -153,6 +153,6 @@ impl<E: Env> Resumable<E> {
         }
         let Self { bucket, key, id, named, stored } = self;
         let put = Put::new(&bucket, &key, options);
-        Ok(put.run(source, Some(Parts::resuming(id, named, stored)), ready(Ok(None))).await?.0)
+        Ok(put.run(source, Some(Parts::resuming(id, named, stored)), ready(Ok(None))).await?.receipt)
     }
 }

@@ -102,7 +102,7 @@ impl<E: Env> Bucket<E> {
         F: Future<Output = Result<Option<wire::S3Facts>, SourceError>> + Send,
     {
         let put = Put::new(self, key, options);
-        Ok(put.of_part(upload, number).encrypted(encryption).run(source, None, facts).await?.0)
+        Ok(put.of_part(upload, number).encrypted(encryption).run(source, None, facts).await?.receipt)
     }
 
     /// Assembles the object from its parts. `parts` names them with their MD5 digests.

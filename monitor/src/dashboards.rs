@@ -63,6 +63,7 @@ fn cluster() -> Vec<Panel> {
                 ("max(cadole_unreadable_bytes)", "unreadable"),
             ],
         ),
+        graph("Sites whose loss is survived", "none", &[("max(cadole_sites_tolerated)", "sites")]),
         graph("Repair: remaining data", "bytes", &[("max(cadole_repair_remaining_bytes)", "all slots")]),
         graph("Repair: rate", "binBps", &[("max(cadole_repair_bytes_per_second)", "all disks")]),
         graph("Repair: remaining time", "s", &[("max(cadole_repair_remaining_seconds)", "all slots")]),
@@ -165,6 +166,14 @@ fn daemons() -> Vec<Panel> {
             "Failed requests",
             "reqps",
             &[("sum by (code) (rate(cadole_request_failures_total[5m]))", "{{code}}")],
+        ),
+        graph(
+            "Shards between sites",
+            "binBps",
+            &[(
+                "sum by (site, direction) (rate(cadole_remote_shard_bytes_total[5m]))",
+                "{{direction}} at {{site}}",
+            )],
         ),
         // The quantile of a histogram without new samples is NaN. `> 0` keeps these empty series out of the legend.
         graph(

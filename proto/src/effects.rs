@@ -34,9 +34,7 @@ impl Effects {
             if is_clearly_less(after.writable_bytes, before.writable_bytes) {
                 harms.push(Harm::LessRoom { before, after });
             }
-            if let (Some(old), Some(new)) = (before.tolerance, after.tolerance)
-                && new.is_worse_than(old)
-            {
+            if after.tolerates_less_than(before) {
                 harms.push(Harm::LessTolerance { before, after });
             }
         }
@@ -60,6 +58,18 @@ impl ProfileEffect {
     /// The standings before and after the change.
     pub fn standings(&self) -> Option<(&Standing, &Standing)> {
         self.before.as_ref().zip(self.after.as_ref())
+    }
+}
+
+impl Standing {
+    /// Only the shards count, since no plan changes the metadata servers. A profile without groups has no data to lose.
+    fn tolerates_less_than(&self, other: &Self) -> bool {
+        let (Some(own), Some(others)) = (self.tolerance, other.tolerance) else { return false };
+        let sites = self.site_tolerance.unwrap_or_default();
+        let other_sites = other.site_tolerance.unwrap_or_default();
+        own.is_worse_than(others)
+            || sites.sites_of_shards < other_sites.sites_of_shards
+            || sites.further_disks < other_sites.further_disks
     }
 }
 
@@ -96,6 +106,19 @@ mod tests {
         assert!(matches!(effects((100, 1), (200, 0)).harms()[..], [Harm::LessTolerance { .. }]));
         let grown = Effects { used_before_bytes: 100, used_after_bytes: 133, ..Default::default() };
         assert_eq!(grown.harms(), [Harm::MoreBytes]);
+    }
+
+    #[test]
+    fn the_loss_of_a_site_or_of_a_further_disk_is_a_harm() {
+        let site_and = |further_disks| {
+            Some(crate::wire::SiteTolerance { sites_of_shards: 1, further_disks, sites_of_voters: 0 })
+        };
+        for (after, harms) in [(None, 1), (site_and(0), 1), (site_and(1), 0), (site_and(2), 0)] {
+            let mut effects = effects((100, 1), (100, 1));
+            effects.profiles[0].before.as_mut().unwrap().site_tolerance = site_and(1);
+            effects.profiles[0].after.as_mut().unwrap().site_tolerance = after;
+            assert_eq!(effects.harms().len(), harms, "{after:?}");
+        }
     }
 
     /// A cluster that is full already may still be changed, since the change may be the cure.

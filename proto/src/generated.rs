@@ -1369,6 +1369,9 @@ pub struct Standing {
     /// The failures that each group of the profile tolerates; absent without groups.
     #[prost(message, optional, tag = "4")]
     pub tolerance: ::core::option::Option<Tolerance>,
+    /// Absent if some group would not survive the loss of a site.
+    #[prost(message, optional, tag = "5")]
+    pub site_tolerance: ::core::option::Option<SiteTolerance>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AffectedBucket {
@@ -2296,6 +2299,9 @@ pub struct NodeLimits {
     pub repair_bytes_per_s: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "2")]
     pub move_bytes_per_s: ::core::option::Option<u64>,
+    /// The rate at which the repairs and moves of all nodes of one site may read from other sites.
+    #[prost(uint64, optional, tag = "3")]
+    pub link_bytes_per_s: ::core::option::Option<u64>,
 }
 /// The limits of each node, as the configuration of a metadata server names them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2307,7 +2313,7 @@ pub struct Throttle {
     #[prost(uint64, tag = "3")]
     pub move_bytes_per_s_per_disk: u64,
 }
-/// Sets the limits that `changes` has. Without `changes`, the configuration holds again.
+/// Sets the limits that `changes` has. Without `changes`, the configuration holds again, and the limit of the links stays.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetNodeLimits {
     #[prost(message, optional, tag = "1")]
@@ -3140,6 +3146,9 @@ pub struct CommitObjectReply {
     /// The versioning state of the bucket, which determines whether this version has a version id.
     #[prost(enumeration = "Versioning", tag = "5")]
     pub versioning: i32,
+    /// Absent if the object's bytes would not survive the loss of a site.
+    #[prost(message, optional, tag = "6")]
+    pub site_tolerance: ::core::option::Option<SiteTolerance>,
 }
 /// The S3 metadata of an object.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3303,6 +3312,9 @@ pub struct GetObjectReply {
     /// One capability token for reading each extent, or no tokens at all.
     #[prost(bytes = "bytes", repeated, tag = "8")]
     pub grants: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Absent if the returned bytes would not survive the loss of a site.
+    #[prost(message, optional, tag = "9")]
+    pub site_tolerance: ::core::option::Option<SiteTolerance>,
 }
 /// Concurrent lookups of a gateway, in one call. Servers before 0.3.0 do not know it.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4164,6 +4176,9 @@ pub struct HeartbeatReply {
     /// The node has a disk open whose id has gone to another node. A new registration settles which of the two serves.
     #[prost(bool, tag = "14")]
     pub must_register: bool,
+    /// The rate at which the node's repairs and moves may read from other sites; 0 for no limit.
+    #[prost(uint64, tag = "15")]
+    pub link_bytes_per_s: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveLimit {
@@ -4778,6 +4793,11 @@ pub struct MemberStatus {
     /// SITE/RACK, or the configured name if no storage node stands there. Empty when unknown.
     #[prost(string, tag = "21")]
     pub rack: ::prost::alloc::string::String,
+    /// As in `RaftAppendReply`.
+    #[prost(uint64, repeated, tag = "22")]
+    pub reached: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "23")]
+    pub unreached: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotProgress {
@@ -6629,6 +6649,12 @@ pub struct RaftAppendReply {
     /// The key `rack` of the follower; empty if it has none.
     #[prost(string, tag = "21")]
     pub rack: ::prost::alloc::string::String,
+    /// In a cluster at several sites, followers call each other. These are the ids of the voters that keep answering this follower,
+    /// and of those that keep failing to.
+    #[prost(uint64, repeated, tag = "22")]
+    pub reached: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "23")]
+    pub unreached: ::prost::alloc::vec::Vec<u64>,
 }
 /// Nested message and enum types in `RaftAppendReply`.
 pub mod raft_append_reply {
@@ -6789,6 +6815,9 @@ pub struct RaftReadIndexReply {
     pub index: u64,
     #[prost(uint64, tag = "2")]
     pub cluster_time_ms: u64,
+    /// As in `SiteTolerance`. Only the leader knows which voters answer.
+    #[prost(uint32, tag = "3")]
+    pub sites_of_voters: u32,
 }
 /// The trial of a command has failed on the leader. A follower tries it, too, on a copy of its state after the same entry.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

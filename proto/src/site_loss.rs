@@ -26,6 +26,16 @@ impl MemberStatus {
         site_of(&self.rack)
     }
 
+    /// Whether this follower reports that its calls to `other` keep failing.
+    pub fn misses(&self, other: &Self) -> bool {
+        other.member.as_ref().is_some_and(|member| self.unreached.contains(&member.id))
+    }
+
+    /// Whether this follower reports that `other` keeps answering its calls.
+    pub fn reaches(&self, other: &Self) -> bool {
+        other.member.as_ref().is_some_and(|member| self.reached.contains(&member.id))
+    }
+
     /// The number of sites that may fail, whichever they are, while a majority of the voters among `members` stays.
     ///
     /// Only the voters for which `counts` holds can be a part of that majority. A voter without a known site may stand at any site,

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::shared::exit::EXIT_CANNOT_STOP;
 use crate::shared::session::Session;
-use crate::shared::{output, traffic};
+use crate::shared::{level, output};
 
 /// The daemons that an operator wants to stop.
 #[derive(Clone, Debug, Subcommand)]
@@ -57,7 +57,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
 /// An older leader would answer a question about a site with "the request names no daemon".
 pub(crate) async fn require_level(session: &Session, daemons: &Daemons) -> anyhow::Result<()> {
     if let Daemons::Site(_) = daemons {
-        traffic::require_level(&session.connect().await?, "the stop of a whole site").await?;
+        level::require(&session.connect().await?, "the stop of a whole site").await?;
     }
     Ok(())
 }

@@ -157,6 +157,17 @@ impl Bucket {
         Ok(self.run("head", key.as_bytes(), self.objects().describe(&key, Some(version))).await?.info)
     }
 
+    /// Returns the sites whose loss an object survives now. After a put during an outage, this grows as the cluster heals. Dropping the
+    /// future changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// When there is no such object, or no server answers.
+    pub async fn site_tolerance(&self, key: impl AsRef<[u8]>) -> Result<client::SiteTolerance, Error> {
+        let key = parse_key(key)?;
+        Ok(self.run("head", key.as_bytes(), self.client().stat_with_sites(&key)).await?.1)
+    }
+
     /// Returns the tags of a version, or of the latest one for `None`. Dropping the future changes nothing.
     ///
     /// # Errors

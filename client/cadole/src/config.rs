@@ -188,6 +188,15 @@ struct Variables {
     home: Option<PathBuf>,
 }
 
+fn parse_variable<T: std::str::FromStr<Err: std::fmt::Display>>(
+    name: &str,
+    value: &str,
+) -> Result<T, ConfigError> {
+    value
+        .parse()
+        .map_err(|error| ConfigError::Invalid { place: name.to_owned(), problem: format!("{error}") })
+}
+
 impl Variables {
     fn of(variable: impl Fn(&str) -> Option<OsString>) -> Self {
         let value = |name: &str| variable(name).filter(|value| !value.is_empty());
@@ -218,18 +227,10 @@ impl Variables {
             config.metas = metas.split(',').map(|address| address.trim().to_owned()).collect();
         }
         if let Some(tenant) = &self.tenant {
-            let name = tenant.parse().map_err(|error| ConfigError::Invalid {
-                place: "CADOLE_TENANT".to_owned(),
-                problem: format!("{error}"),
-            })?;
-            config.tenant = Some(name);
+            config.tenant = Some(parse_variable("CADOLE_TENANT", tenant)?);
         }
         if let Some(site) = &self.site {
-            let name = site.parse().map_err(|error| ConfigError::Invalid {
-                place: "CADOLE_SITE".to_owned(),
-                problem: format!("{error}"),
-            })?;
-            config.site = Some(name);
+            config.site = Some(parse_variable("CADOLE_SITE", site)?);
         }
         let Tls { ca, certificate, key } = &mut config.tls;
         for (setting, value) in [(ca, &self.ca), (certificate, &self.certificate), (key, &self.key)] {

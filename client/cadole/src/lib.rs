@@ -72,8 +72,8 @@ pub use builder::Builder;
 pub use bytes::Bytes;
 pub use calls::{CallMetrics, Metrics};
 pub use client::{
-    CallError, DeleteError, Error as ServiceError, GetError, ObjectInfo, PutError, Reasons, Receipt, Resumed,
-    SourceError, Tolerance,
+    CallError, DeleteError, Error as ServiceError, FullReceipt, GetError, ObjectInfo, PutError, Reasons,
+    Receipt, Resumed, SiteTolerance, SourceError, Tolerance,
 };
 pub use cluster::Cluster;
 pub use config::{Config, ConfigError, S3, Tls};

@@ -4,7 +4,7 @@ use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 use std::time::Duration;
 
-use client::{Precondition, PutOptions, Receipt};
+use client::{FullReceipt, Precondition, PutOptions, Receipt};
 use proto::{InvalidInput, ObjectKey, Version, wire};
 
 use crate::body::Body;
@@ -98,21 +98,40 @@ impl<B: Commits> Put<B> {
     }
 }
 
+impl Put {
+    /// Runs the put. Its receipt also names the sites that the object tolerates, for a cluster at several sites.
+    ///
+    /// ```no_run
+    /// # async fn example(bucket: cadole::Bucket) -> Result<(), cadole::Error> {
+    /// let stored = bucket.put("2026/minutes.txt", "The council met.").with_sites().await?;
+    /// if stored.sites.sites == 0 {
+    ///     eprintln!("version {} would not survive a fire yet", stored.receipt.version);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Those of the put.
+    pub async fn with_sites(self) -> Result<FullReceipt, Error> {
+        let Self { bucket, key, mut body, mut options, facts } = self;
+        let key = key?;
+        let put = async {
+            options.size_hint = body.size().await;
+            bucket.objects().put_in_full(&key, body, options, facts).await
+        };
+        let stored = bucket.run("put", key.as_bytes(), put).await?;
+        bucket.calls().note_put(stored.receipt.size);
+        Ok(stored)
+    }
+}
+
 impl IntoFuture for Put {
     type Output = Result<Receipt, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { bucket, key, mut body, mut options, facts } = self;
-        Box::pin(async move {
-            let key = key?;
-            let put = async {
-                options.size_hint = body.size().await;
-                bucket.objects().put(&key, body, options, facts).await
-            };
-            let (receipt, _) = bucket.run("put", key.as_bytes(), put).await?;
-            bucket.calls().note_put(receipt.size);
-            Ok(receipt)
-        })
+        Box::pin(async move { Ok(self.with_sites().await?.receipt) })
     }
 }

@@ -51,7 +51,7 @@ impl<E: Env> Bucket<E> {
         let put = self.put_as(order, CopySource { pieces: download, failure: &mut failure }).await;
         match failure {
             Some(error) => Err(error.into()),
-            None => Ok(put?.0.version),
+            None => Ok(put?.receipt.version),
         }
     }
 }

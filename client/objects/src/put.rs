@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Lender, PutError, PutOptions, Receipt, Source, SourceError, Span};
+use client::{FullReceipt, Lender, PutError, PutOptions, Receipt, Source, SourceError, Span};
 use codec::Crc32c;
 use env::{Env, Lock};
 use keys::cipher::{Encrypted, SEGMENT_BYTES};
@@ -47,14 +47,26 @@ impl<E: Env> Bucket<E> {
         options: PutOptions,
         facts: Option<S3Facts>,
     ) -> Result<(Receipt, Versioning), Error> {
+        let FullReceipt { receipt, versioning, .. } = self.put_in_full(key, source, options, facts).await?;
+        Ok((receipt, versioning))
+    }
+
+    /// Like [`put`](Self::put). The receipt also names the sites that the object tolerates.
+    ///
+    /// # Errors
+    ///
+    /// As [`put`](Self::put).
+    pub async fn put_in_full<S: Source>(
+        &self,
+        key: &ObjectKey,
+        source: S,
+        options: PutOptions,
+        facts: Option<S3Facts>,
+    ) -> Result<FullReceipt, Error> {
         self.put_as(Order { key, options, facts, must_encrypt: false, copies: 1 }, source).await
     }
 
-    pub(crate) async fn put_as<S: Source>(
-        &self,
-        order: Order<'_>,
-        source: S,
-    ) -> Result<(Receipt, Versioning), Error> {
+    pub(crate) async fn put_as<S: Source>(&self, order: Order<'_>, source: S) -> Result<FullReceipt, Error> {
         let Order { key, options, facts, must_encrypt, copies } = order;
         let client = self.client_for_put(options.size_hint, copies).await?;
         let timeout = self.timeout(options.timeout);
@@ -65,7 +77,8 @@ impl<E: Env> Bucket<E> {
                 Box::pin(self.put_encrypted(&client, key, source, options, facts.unwrap_or_default())).await;
             return put.inspect_err(|error| self.note_key_refusal(error));
         }
-        match Box::pin(client.put_described(key, source, options, facts)).await {
+        let all_facts = std::future::ready(Ok(facts.clone()));
+        match Box::pin(client.put_in_full(key, source, options, facts.as_ref(), all_facts)).await {
             Ok(stored) => Ok(stored),
             Err(error) => Err(Box::pin(self.explain_refusal(error.into())).await),
         }
@@ -78,7 +91,7 @@ impl<E: Env> Bucket<E> {
         source: S,
         options: PutOptions,
         facts: S3Facts,
-    ) -> Result<(Receipt, Versioning), Error> {
+    ) -> Result<FullReceipt, Error> {
         let (cipher, encryption) =
             self.new_cipher(self.timeout(options.timeout)).await.map_err(Error::in_put)?;
         let sums = Sums::default();
@@ -87,10 +100,11 @@ impl<E: Env> Bucket<E> {
         let known = S3Facts { encryption: Some(encryption), ..facts };
         let all_facts = async { Ok(Some(with_checksum(known.clone(), sums.span()))) };
         let put =
-            client.put_with_sums(key, source, PutOptions { size_hint, ..options }, Some(&known), all_facts);
-        let (receipt, versioning) = put.await?;
+            client.put_in_full(key, source, PutOptions { size_hint, ..options }, Some(&known), all_facts);
+        let mut stored = put.await?;
         let Span { bytes: size, crc32c } = sums.span();
-        Ok((Receipt { size, crc32c, ..receipt }, versioning))
+        stored.receipt = Receipt { size, crc32c, ..stored.receipt };
+        Ok(stored)
     }
 
     /// The client for one put, with the memory for the bytes that it reads first.

@@ -18,18 +18,14 @@ use super::{Attempt, Body, LeaseOrigin, Put};
 use crate::doubts::Intent;
 use crate::error::{Error, PutError};
 use crate::group::Group;
-use crate::object::Receipt;
+use crate::object::{FullReceipt, Receipt, SiteTolerance};
 
 /// Number of commits that are refused because groups changed, before the put fails.
 const STALE_COMMITS_MAX: u32 = 4;
 
 impl<E: Env> Put<'_, E> {
     /// Makes the object visible. A short object is written again if too many of its slots have moved.
-    pub(super) async fn commit(
-        &self,
-        intent: Intent,
-        mut body: Body,
-    ) -> Result<(Receipt, wire::Versioning), PutError> {
+    pub(super) async fn commit(&self, intent: Intent, mut body: Body) -> Result<FullReceipt, PutError> {
         loop {
             let call = wire::CommitObject {
                 precondition: self.options.precondition.to_wire(),
@@ -45,7 +41,7 @@ impl<E: Env> Put<'_, E> {
             // The S3 metadata is copied only if a second attempt may need it.
             let facts = if body.retained.is_some() { call.s3.clone() } else { None };
             let error = match self.send(Some(&intent), call, &mut body.extents).await {
-                Ok(reply) => return Ok((receipt(&reply, &body), reply.versioning())),
+                Ok(reply) => return Ok(receipt(&reply, &body)),
                 Err(error) => error,
             };
 
@@ -172,8 +168,8 @@ pub fn commit_error(error: Error) -> PutError {
 }
 
 /// The receipt for `body`, whose commit has had this reply.
-pub(super) fn receipt(reply: &wire::CommitObjectReply, body: &Body) -> Receipt {
-    Receipt {
+pub(super) fn receipt(reply: &wire::CommitObjectReply, body: &Body) -> FullReceipt {
+    let receipt = Receipt {
         version: Version(reply.version),
         size: body.size,
         crc32c: body.crc32c,
@@ -181,6 +177,11 @@ pub(super) fn receipt(reply: &wire::CommitObjectReply, body: &Body) -> Receipt {
         tolerates: reply.tolerance.unwrap_or_default().into(),
         below_policy: body.below_policy,
         slots_missing: slots_missing(&body.extents),
+    };
+    FullReceipt {
+        receipt,
+        sites: SiteTolerance::from_wire(reply.site_tolerance),
+        versioning: reply.versioning(),
     }
 }
 

@@ -48,7 +48,7 @@ use crate::copying::{Purpose, Stored};
 use crate::doubts::{Effect, Intent, commit_of};
 use crate::error::{PutError, SourceError};
 use crate::memory::Lender;
-use crate::object::Receipt;
+use crate::object::FullReceipt;
 use crate::options::PutOptions;
 use crate::session::Session;
 use crate::source::{Idle, Source};
@@ -162,7 +162,7 @@ impl<'a, E: Env> Put<'a, E> {
         source: S,
         mut parts: Option<Parts<'_, E>>,
         facts: F,
-    ) -> Result<(Receipt, wire::Versioning), PutError>
+    ) -> Result<FullReceipt, PutError>
     where
         S: Source,
         F: Future<Output = Result<Option<wire::S3Facts>, SourceError>> + Send,

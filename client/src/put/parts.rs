@@ -23,7 +23,7 @@ use super::{Body, Put, commit, commit_error};
 use crate::bucket::Bucket;
 use crate::doubts::Intent;
 use crate::error::{Error, PutError};
-use crate::object::Receipt;
+use crate::object::{FullReceipt, Receipt, SiteTolerance};
 use crate::session::Session;
 
 /// A part ends after this time.
@@ -282,7 +282,7 @@ impl<'a, E: Env> Parts<'a, E> {
         put: &Put<'_, E>,
         intent: Intent,
         mut body: Body,
-    ) -> Result<(Receipt, wire::Versioning), PutError> {
+    ) -> Result<FullReceipt, PutError> {
         let total = Span { bytes: body.size, crc32c: body.crc32c };
         // All extents may be committed already. An empty object gets one empty part.
         if !body.extents.is_empty() || self.named.is_empty() {
@@ -315,15 +315,14 @@ impl<'a, E: Env> Parts<'a, E> {
             _ => Span::default(),
         };
         let whole = stored_earlier.followed_by(total);
-        let mut receipt = Receipt {
+        let receipt = Receipt {
             size: whole.bytes,
             crc32c: whole.crc32c,
             tolerates: self.tolerance.unwrap_or_default().into(),
             slots_missing: body.slots_missing,
-            ..commit::receipt(&object, &body)
+            ..commit::receipt(&object, &body).receipt
         };
-        bring_up_to_date(put, &mut receipt, object.versioning()).await;
-        Ok((receipt, object.versioning()))
+        Ok(up_to_date(put, receipt, object.versioning()).await)
     }
 }
 
@@ -332,11 +331,10 @@ pub(super) async fn receipt_of_repeat<E: Env>(
     put: &Put<'_, E>,
     first: &wire::CommitObjectReply,
     body: &Body,
-) -> (Receipt, wire::Versioning) {
+) -> FullReceipt {
     // The shards of the repeat are not those of the object, so they say nothing about it.
-    let mut receipt = Receipt { below_policy: false, slots_missing: 0, ..commit::receipt(first, body) };
-    bring_up_to_date(put, &mut receipt, first.versioning()).await;
-    (receipt, first.versioning())
+    let receipt = Receipt { below_policy: false, slots_missing: 0, ..commit::receipt(first, body).receipt };
+    up_to_date(put, receipt, first.versioning()).await
 }
 
 impl<E: Env> Bucket<E> {
@@ -348,13 +346,19 @@ impl<E: Env> Bucket<E> {
         receipt: &mut Receipt,
         versioning: wire::Versioning,
     ) {
-        bring_up_to_date(&Put::new(self, key, Default::default()), receipt, versioning).await;
+        *receipt =
+            up_to_date(&Put::new(self, key, Default::default()), receipt.clone(), versioning).await.receipt;
     }
 }
 
 /// Disks may have failed or been repaired since the first parts. The receipt keeps the state at their commits if the object is gone
-/// already, or if no answer comes.
-async fn bring_up_to_date<E: Env>(put: &Put<'_, E>, receipt: &mut Receipt, versioning: wire::Versioning) {
+/// already, or if no answer comes. Then it promises no site.
+async fn up_to_date<E: Env>(
+    put: &Put<'_, E>,
+    mut receipt: Receipt,
+    versioning: wire::Versioning,
+) -> FullReceipt {
+    let mut sites = SiteTolerance::default();
     let wire::CommitObject { tenant, bucket, key, .. } = put.new_commit();
     // Only a version that was put with versioning enabled is found by its number. 0 asks for the latest version.
     let version = if versioning == wire::Versioning::Enabled { receipt.version.0 } else { 0 };
@@ -365,7 +369,9 @@ async fn bring_up_to_date<E: Env>(put: &Put<'_, E>, receipt: &mut Receipt, versi
         receipt.tolerates = found.tolerance.unwrap_or_default().into();
         receipt.below_policy = found.placements.iter().any(|placement| placement.below_policy);
         receipt.slots_missing = slots_missing(&found.extents);
+        sites = SiteTolerance::from_wire(found.site_tolerance);
     }
+    FullReceipt { receipt, sites, versioning }
 }
 
 fn lower(one: wire::Tolerance, other: wire::Tolerance) -> wire::Tolerance {

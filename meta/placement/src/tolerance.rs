@@ -64,6 +64,11 @@ impl Tolerance {
             sites_of_voters,
         }
     }
+
+    /// The part about sites for a receipt or a plan, to which the server adds its voters. `None` if no site may fail.
+    pub fn site_promise(self) -> Option<wire::SiteTolerance> {
+        if self.sites == 0 { None } else { Some(self.of_sites(0)) }
+    }
 }
 
 impl From<Tolerance> for wire::Tolerance {

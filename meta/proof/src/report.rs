@@ -88,10 +88,13 @@ fn is_zero(number: &u32) -> bool {
 impl Tolerated {
     /// Takes back the promise of more sites than the metadata servers tolerate.
     pub(crate) fn limit_sites(&mut self, sites_of_voters: u32) {
-        self.sites = self.sites.min(sites_of_voters);
-        if self.sites == 0 {
-            self.further_disks = 0;
-        }
+        let both = proto::wire::SiteTolerance {
+            sites_of_shards: self.sites,
+            further_disks: self.further_disks,
+            sites_of_voters,
+        };
+        self.sites = both.sites();
+        self.further_disks = both.disks_after_a_site();
     }
 }
 

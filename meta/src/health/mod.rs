@@ -9,4 +9,5 @@ pub(crate) mod key_reports;
 pub(crate) mod key_requests;
 pub mod liveness;
 pub(crate) mod reachability;
+pub(crate) mod site_cut;
 pub(crate) mod slowness;

@@ -27,11 +27,13 @@ pub(crate) fn settled<'a>(state: &MetaState, map: &'a ClusterMap, fills: &'a Fil
 pub(crate) fn standing(state: &MetaState, layout: &Layout<'_>, profile: &Profile) -> wire::Standing {
     let capacity = layout.capacity(profile);
     let tolerances = state.with_companion(profile.id()).filter_map(|profile| layout.tolerance(profile));
+    let least = tolerances.reduce(Tolerance::min_of);
     wire::Standing {
         profile: profile.name().to_string(),
         writable_bytes: capacity.writable_bytes,
         limit: capacity.limit.as_ref().map(Domain::to_string).unwrap_or_default(),
-        tolerance: tolerances.reduce(Tolerance::min_of).map(Into::into),
+        tolerance: least.map(Into::into),
+        site_tolerance: least.and_then(Tolerance::site_promise),
     }
 }
 

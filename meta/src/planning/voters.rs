@@ -62,6 +62,17 @@ impl Voters {
         self.all().filter(move |(_, status)| holds(status)).map(|(member, _)| member.id)
     }
 
+    /// The number of voters.
+    pub(crate) fn count(&self) -> usize {
+        self.all().filter(|(member, _)| member.voter).count()
+    }
+
+    /// The voters that answer and are up to date, with their ids.
+    pub(crate) fn ready_voters(&self) -> impl Iterator<Item = (u64, &wire::MemberStatus)> {
+        let ready = self.all().filter(|(member, status)| member.voter && self.is_ready(status));
+        ready.map(|(member, status)| (member.id, status))
+    }
+
     /// The members whose rack is not known.
     pub fn without_rack(&self) -> Vec<u64> {
         self.ids(|member| member.rack.is_empty()).collect()

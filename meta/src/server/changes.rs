@@ -46,7 +46,7 @@ impl<E: DaemonEnv> ServerState<E> {
         let mut reply =
             to_reply(outcome).ok_or_else(|| internal("the outcome belongs to another command"))?;
         if let Reply::CommitObject(commit) = &mut reply {
-            commit.tolerance.get_or_insert_with(|| self.raft.tolerance());
+            self.add_voters(&mut commit.tolerance, &mut commit.site_tolerance);
         } else if let Reply::RegisterNode(registered) = &mut reply {
             registered.grants = self.read_local(|state| state.grant_rules());
         }

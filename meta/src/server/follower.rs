@@ -47,6 +47,7 @@ impl<E: DaemonEnv> ServerState<E> {
         };
         let committed =
             self.read_indexes.join(&self.env, (), &(self.caller.clone(), self.leader()?), round).await??;
+        self.note_sites_of_voters(committed.sites_of_voters);
         self.raft.applied(committed.index).await.ok().map(|()| committed.cluster_time_ms)
     }
 
@@ -56,6 +57,10 @@ impl<E: DaemonEnv> ServerState<E> {
             return Err(Failure::new(ErrorCode::Unavailable, "meta.follower_reads is off on the leader"));
         }
         let index = self.raft.read_index().await?;
-        Ok(wire::RaftReadIndexReply { index, cluster_time_ms: self.cluster_time_ms() })
+        Ok(wire::RaftReadIndexReply {
+            index,
+            cluster_time_ms: self.cluster_time_ms(),
+            sites_of_voters: self.sites_of_voters(),
+        })
     }
 }

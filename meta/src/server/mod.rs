@@ -8,6 +8,7 @@
 //! | [`tasks`], [`jobs`] | the requests about long-running tasks, and the loops that drive the leader's jobs |
 //! | [`attestations`], [`access`] | signatures for time and early purges; revocations, tokens and reports of calls |
 //! | [`status`], [`observer`], [`ledgers`] | the state together with the reports of nodes; metrics and the status page |
+//! | [`site_loss`] | tells how many sites the voters survive; ends a cut between two sites |
 //! | [`probes`] | checks the nodes for which a put waits |
 //! | [`space`], [`fairness`] | keeps the volumes from filling up; gives tenants their turns |
 //! | [`preview`] | applies a command to a copy of the state before its turn |
@@ -34,6 +35,7 @@ mod queries;
 mod reach;
 mod service;
 mod silent_puts;
+mod site_loss;
 mod sites;
 mod space;
 mod status;
@@ -162,6 +164,7 @@ impl<E: DaemonEnv> Server<E> {
             env.spawn().spawn("meta-lead", rounds::lead(service.clone())),
             env.spawn().spawn("meta-failover", failover::watch_leader(service.clone())),
             env.spawn().spawn("meta-reach", reach::watch(service.clone())),
+            env.spawn().spawn("meta-sites", site_loss::watch(service.clone())),
             env.spawn().spawn("meta-delete", bulk::run(service.clone())),
             env.spawn().spawn("meta-recode", recoding::run(service.clone())),
             env.spawn().spawn("meta-space", space::watch(service.clone())),

@@ -21,7 +21,7 @@ use state::{Error, MetaState};
 use super::changes::Sender;
 use super::service::{LeaderState, Rows, ServerState, failed};
 use crate::leader::scrub::step;
-use crate::leader::tasks::pace::{move_limit, move_limits};
+use crate::leader::tasks::pace::{link_limit, move_limit, move_limits};
 use crate::server::jobs::rounds::update_health;
 
 /// Number of substitute groups that are formed at a time, so that writers spread.
@@ -99,7 +99,7 @@ impl<E: DaemonEnv> ServerState<E> {
     ) -> Result<wire::GetObjectReply, Error> {
         let mut reply = get::get_object(state, kv, get)?;
         if !get.head {
-            reply.tolerance.get_or_insert_with(|| self.raft.tolerance());
+            self.add_voters(&mut reply.tolerance, &mut reply.site_tolerance);
         }
         Ok(reply)
     }
@@ -180,6 +180,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 repair_bytes_per_s: throttle.repair_bytes_per_s,
                 move_bytes_per_s: move_limit(state, node, &throttle),
                 move_limits: move_limits(state, node, &throttle),
+                link_bytes_per_s: link_limit(state, node),
                 must_register,
                 scrubs: step::orders(state, node),
                 level: state.level().number(),

@@ -22,6 +22,7 @@ use super::changes::Sender;
 use super::completions::Gates;
 use super::fairness::Fairness;
 use super::silent_puts::SignsOfLife;
+use super::site_loss::SitesOfVoters;
 use super::space::SpaceWatch;
 use crate::health::duplicate_nodes::DuplicateNodes;
 use crate::health::key_reports::KeyReports;
@@ -80,6 +81,7 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) gates: Gates,
     pub(super) timekeeping: Timekeeping,
     pub(super) space: SpaceWatch,
+    pub(super) sites_of_voters: Lock<SitesOfVoters>,
     /// Notified when nodes report finished work.
     pub(super) work_done: Arc<Notify>,
     /// The rounds in which this server, as a follower, asks its leader for the read index.
@@ -233,6 +235,7 @@ impl<E: DaemonEnv> ServerState<E> {
             gates: Gates::new(),
             timekeeping: Timekeeping::default(),
             space: SpaceWatch::default(),
+            sites_of_voters: Lock::default(),
             read_indexes: Rounds::new("read-index", usize::MAX),
             map_source: env.rng().u64(),
             leader_state,
@@ -248,6 +251,7 @@ impl<E: DaemonEnv> ServerState<E> {
     /// Adds the grants and the fields that every answer has.
     fn complete(&self, mut result: Reply, sender: &Sender, cluster_time_ms: u64) -> Answer {
         self.add_grants(sender, &mut result, Timestamp::from_millis(cluster_time_ms));
+        self.add_voters_to_plan(&mut result);
         super::sites::hide_keys(&sender.identity, &mut result);
         Answer { cluster_time_ms, members_version: self.info_version(), ..Answer::new(result) }
     }

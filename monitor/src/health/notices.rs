@@ -50,18 +50,16 @@ fn maintenance(row: &wire::Maintenance) -> Problem {
     }
 }
 
-/// A limit outlasts the reason for which an operator has set it.
+/// A limit outlasts the reason for which an operator has set it. That of the links between sites is meant to stay.
 fn node_limits(status: &wire::GetStatusReply) -> Option<Problem> {
     let set = status.upkeep.as_ref()?.node_limits?;
     let limit = |(work, rate): (&str, Option<u64>)| {
         Some(format!("{work} to {}/s", size(rate.filter(|rate| *rate > 0)?)))
     };
-    let limits =
+    let of_nodes =
         [("repairs", set.repair_bytes_per_s), ("moves", set.move_bytes_per_s)].into_iter().filter_map(limit);
-    let text = format!(
-        "an operator has limited the {} on each node",
-        limits.reduce(|repairs, moves| format!("{repairs} and the {moves}"))?
-    );
+    let of_nodes = of_nodes.reduce(|repairs, moves| format!("{repairs} and the {moves}"))?;
+    let text = format!("an operator has limited the {of_nodes} on each node");
     Some(of_cluster(
         "NODES_LIMITED",
         text,

@@ -127,6 +127,9 @@ fn members(status: &wire::GetStatusReply, list: &mut List) {
             let text =
                 format!("metadata server {id} is away during the maintenance of its machine or its rack");
             list.add("META_AWAY", Subject::Meta(id), text, "start it before the maintenance ends");
+        } else if let Some(cut) = site_cut(status, member) {
+            let next = "repair the link between the two sites; until then, send all clients to the gateways at the leader's site";
+            list.add("SITE_CUT", Subject::Meta(id), cut, next);
         } else if !is_member_up(member) {
             let text = format!("metadata server {id} does not answer the leader");
             list.add(
@@ -145,6 +148,23 @@ fn members(status: &wire::GetStatusReply, list: &mut List) {
         );
         list.add("META_SLOW", Subject::Meta(id), text, "put its data directory on an SSD of its own");
     }
+}
+
+/// Describes the cut if a server at another site runs, since a follower reaches it, but does not answer the leader.
+fn site_cut(status: &wire::GetStatusReply, member: &wire::MemberStatus) -> Option<String> {
+    let leader_site = status.members.iter().find(|leader| leader.is_leader)?.site()?;
+    // A leader that was elected during the cut has never heard the server's site.
+    let site = member.site();
+    if is_member_up(member) || site == Some(leader_site) {
+        return None;
+    }
+    let witness = status.members.iter().find(|other| is_member_up(other) && other.reaches(member))?;
+    let id = member.member.as_ref()?.id;
+    let place = site.map(|site| format!(" at site {site}")).unwrap_or_default();
+    Some(format!(
+        "the leader at site {leader_site} cannot reach metadata server {id}{place}, although server {} can: the cluster goes on without that site",
+        witness.member.as_ref()?.id
+    ))
 }
 
 fn nodes(status: &wire::GetStatusReply, list: &mut List) {

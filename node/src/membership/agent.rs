@@ -290,6 +290,7 @@ async fn beat_once<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
     node.membership.heard.notify_one();
     node.repair.repair_pace.set(reply.repair_bytes_per_s);
     node.repair.move_paces.set(&reply);
+    node.repair.link_pace.set(reply.link_bytes_per_s);
     if reply.must_register {
         node.disks.ask_for_registration();
     }

@@ -3,8 +3,11 @@
 //! A move may wait for hours under a low limit, and the cluster changes meanwhile. Its old disk may die, which makes the move a
 //! repair. Or other work may need the lock of its group, which the move holds. So a waiting move looks again every second, and a
 //! move that others wait for hurries to the end of its page. It pays for that before it takes the lock again.
+//!
+//! Work that reads from another site also keeps to the limit of the link.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use codec::SlotMask;
 use env::{Clock, DaemonEnv, Priority};
@@ -44,6 +47,27 @@ impl Urgency {
         }
     }
 
+    /// The shards that have to come from other sites for one shard of the slot, if all donors answer.
+    fn remote_shards(&self, placement: &Placement, slot: SlotIndex, missing: SlotMask) -> u64 {
+        let Some(own) = placement.place(slot) else { return 0 };
+        if let Self::Move(_) = self {
+            return placement.source(slot).is_some_and(|source| source.site != own.at.site).into();
+        }
+        let mut local_donors = 0;
+        let mut remote_donors = 0;
+        for (other, place) in (0_u8..).map(SlotIndex).zip(&placement.places) {
+            if other == slot || missing.contains(other) || !place.may_have_all(None) {
+                continue;
+            }
+            if place.at.site == own.at.site {
+                local_donors += 1;
+            } else {
+                remote_donors += 1;
+            }
+        }
+        placement.geometry.shards_needed().saturating_sub(local_donors).min(remote_donors) as u64
+    }
+
     fn pacer<E: DaemonEnv>(&self, node: &Node<E>) -> Option<Arc<Pacer>> {
         match self {
             Self::Endangered => None,
@@ -74,13 +98,25 @@ pub(super) async fn admit<E: DaemonEnv>(
         let placement = newest(node, placement, slot);
         let urgency = Urgency::of(&placement, slot, missing);
         let Some(pacer) = urgency.pacer(node) else { return placement };
-        let Some(pause) = pacer.try_spend(clock.now(), bytes) else { return placement };
-        if matches!(urgency, Urgency::Move(_)) && is_wanted(node, placement.group) {
+        let remote_shards = urgency.remote_shards(&placement, slot, missing);
+        // The bytes are spent only when both limits allow them.
+        let pause = link_pause(node, remote_shards).or_else(|| pacer.try_spend(clock.now(), bytes));
+        if let Some(pause) = pause {
+            let must_hurry = matches!(urgency, Urgency::Move(_)) && is_wanted(node, placement.group);
+            if !must_hurry {
+                clock.sleep(pause.min(LOOK)).await;
+                continue;
+            }
             pacer.borrow(clock.now(), bytes);
-            return placement;
         }
-        clock.sleep(pause.min(LOOK)).await;
+        node.repair.link_pace.borrow(clock.now(), bytes.saturating_mul(remote_shards));
+        return placement;
     }
+}
+
+/// The time until the limit of the link has no debt. Work within the site never waits for it.
+fn link_pause<E: DaemonEnv>(node: &Node<E>, remote_shards: u64) -> Option<Duration> {
+    if remote_shards == 0 { None } else { node.repair.link_pace.try_spend(node.env.clock().now(), 0) }
 }
 
 /// Whether other work waits for the lock of the group. A scrub does not count: it visits each group, so all moves would hurry.
@@ -88,14 +124,18 @@ fn is_wanted<E: DaemonEnv>(node: &Node<E>, group: GroupId) -> bool {
     node.groups.users(&group) > 1 + node.scrubbed_groups.users(&group).min(1)
 }
 
-/// Waits until the limit of a move has no debt, or the move is paused or has become a repair. The caller does not hold the lock.
+/// Waits until the limits of a move have no debt, or the move is paused or has become a repair. The caller does not hold the lock.
 pub(super) async fn pay_debt<E: DaemonEnv>(node: &Node<E>, placement: &Placement, slot: SlotIndex) {
     let clock = node.env.clock();
     loop {
         let placement = newest(node, placement, slot);
-        let Urgency::Move(task) = Urgency::of(&placement, slot, SlotMask::default()) else { return };
+        let urgency = Urgency::of(&placement, slot, SlotMask::default());
+        let Urgency::Move(task) = urgency else { return };
+        let remote_shards = urgency.remote_shards(&placement, slot, SlotMask::default());
         let is_paused = placement.place(slot).is_some_and(|place| place.is_paused);
-        match node.repair.move_paces.of(task).try_spend(clock.now(), 0) {
+        match link_pause(node, remote_shards)
+            .or_else(|| node.repair.move_paces.of(task).try_spend(clock.now(), 0))
+        {
             Some(pause) if !is_paused => clock.sleep(pause.min(LOOK)).await,
             _ => return,
         }

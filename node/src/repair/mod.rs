@@ -51,6 +51,8 @@ pub(crate) struct Repair {
     pub(crate) repair_pace: Arc<Pacer>,
     /// Limits the rate at which slots that move are copied.
     pub(crate) move_paces: MovePacers,
+    /// Limits the rate at which both read from other sites.
+    pub(crate) link_pace: Pacer,
     /// Measures the rate at which shards are reconstructed or copied.
     pub(crate) made: Meter,
     latencies: Latencies,
@@ -72,6 +74,7 @@ impl Repair {
             reports: Coalesced::default(),
             repair_pace: Arc::default(),
             move_paces: MovePacers::default(),
+            link_pace: Pacer::default(),
             made: Meter::default(),
             latencies: Latencies::default(),
             quarantine: Quarantine::default(),

@@ -369,7 +369,8 @@ commands! {
         }
         SetNodeLimits(set) {
             call: "set-node-limits" -> SetNodeLimitsReply, nobody, [Operator],
-            handler: GlobalLayer::set_node_limits -> Done, id: Some(&set.command_id), level: Level::NODE_LIMITS,
+            handler: GlobalLayer::set_node_limits -> Done, id: Some(&set.command_id),
+            level: if set.changes.is_some_and(|changes| changes.link_bytes_per_s.is_some()) { Level::SITES } else { Level::NODE_LIMITS },
             audit: Some(record("set-node-limits", node_limits(set))), approval: Approval::None,
         }
         ClearDisk(clear) {

@@ -95,7 +95,11 @@ pub(super) fn node_limits(set: &wire::SetNodeLimits) -> String {
         0 => Some(format!("{name} without a limit")),
         rate => Some(format!("{name} at {rate} bytes a second")),
     };
-    let rates = [("repairs", changes.repair_bytes_per_s), ("moves", changes.move_bytes_per_s)];
+    let rates = [
+        ("repairs", changes.repair_bytes_per_s),
+        ("moves", changes.move_bytes_per_s),
+        ("work between sites", changes.link_bytes_per_s),
+    ];
     Vec::from_iter(rates.into_iter().filter_map(rate)).join(", ")
 }
 

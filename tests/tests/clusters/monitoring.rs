@@ -137,6 +137,10 @@ async fn a_failure_reaches_the_pager_and_the_page() {
             for target in panel["targets"].as_array().expect("queries") {
                 match target["expr"].as_str().expect("a query") {
                     query if query.contains("cadole_vault_") => of_vaults.push(query.to_owned()),
+                    // This cluster has one site, so Prometheus can only say whether the query is valid.
+                    query if query.contains("cadole_sites_") || query.contains("cadole_remote_") => {
+                        prometheus.has_data(&format!("({query}) or vector(0)")).await;
+                    }
                     query => prometheus.has_data(query).await,
                 }
             }

@@ -20,7 +20,7 @@ use crate::shared::session::Session;
 /// When there is no such object, or no metadata server answers.
 pub(super) async fn run(session: &Session, path: &Path) -> anyhow::Result<()> {
     let (bucket, key) = path.object(session).await?;
-    let stat = bucket.stat(&key).await?;
+    let (stat, sites) = bucket.stat_with_sites(&key).await?;
     let map = ClusterMap::try_from(session.admin().await?.map().await?)?;
     let mut extents = Vec::new();
     for extent in &stat.extents {
@@ -36,12 +36,13 @@ pub(super) async fn run(session: &Session, path: &Path) -> anyhow::Result<()> {
     };
     session.format.print(&value, || {
         let mut text = vec![format!(
-            "{}/{}, version {}, {}; tolerates: {}",
+            "{}/{}, version {}, {}; tolerates: {}{}",
             bucket.name(),
             printable(key.as_str()),
             stat.info.version,
             size(stat.info.size),
-            stat.tolerates
+            stat.tolerates,
+            crate::shared::output::or_sites(sites)
         )];
         if stat.is_inline {
             text.push("stored in the metadata record, on every metadata server".to_owned());

@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use proto::printable;
 use serde::Serialize;
 
-use crate::shared::json::ToleranceJson;
+use crate::shared::json::{ObjectSitesJson, ToleranceJson};
 use crate::shared::object_path::Path;
 use crate::shared::output;
 use crate::shared::session::Session;
@@ -74,7 +74,7 @@ pub(crate) async fn run(session: &Session, command: &Command) -> anyhow::Result<
 
 async fn stat(session: &Session, object: &Path) -> anyhow::Result<()> {
     let (bucket, key) = object.object(session).await?;
-    let stat = bucket.stat(&key).await?;
+    let (stat, sites) = bucket.stat_with_sites(&key).await?;
     let info = &stat.info;
     let value = StatJson {
         key: info.key.as_str().to_owned(),
@@ -89,6 +89,7 @@ async fn stat(session: &Session, object: &Path) -> anyhow::Result<()> {
             nodes: stat.tolerates.nodes,
             racks: stat.tolerates.racks,
         },
+        site_tolerance: sites.into(),
         inline: stat.is_inline,
         extents: stat.extents.len(),
     };
@@ -104,7 +105,7 @@ async fn stat(session: &Session, object: &Path) -> anyhow::Result<()> {
             format!("crc32c     {:08x}", info.crc32c),
             format!("modified   {}", info.modified),
             format!("stored     {place}"),
-            format!("tolerates  {}", stat.tolerates),
+            format!("tolerates  {}{}", stat.tolerates, output::or_sites(sites)),
         ];
         if !info.content_type.is_empty() {
             lines.push(format!("type       {}", printable(&info.content_type)));
@@ -127,6 +128,7 @@ struct StatJson {
     content_type: String,
     user_metadata: BTreeMap<String, String>,
     tolerates: ToleranceJson,
+    site_tolerance: ObjectSitesJson,
     inline: bool,
     extents: usize,
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use client::{Bucket, GetError, Precondition, PutError, PutOptions, Receipt};
+use client::{Bucket, GetError, Precondition, PutError, PutOptions, Receipt, SiteTolerance};
 use indicatif::ProgressBar;
 use os::Host;
 use proto::limits::INLINE_BYTES_MAX;
@@ -17,10 +17,10 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::source::{Change, FileSource, Input};
 use super::tree::{EMPTY_DIRECTORY, LeftOut, Tree, TreeFile, UNFINISHED_COPY};
-use crate::shared::json::{ErrorJson, ToleranceJson};
+use crate::shared::json::{ErrorJson, ObjectSitesJson, ToleranceJson};
 use crate::shared::many::{Outcome, Tally};
 use crate::shared::object_path::Path;
-use crate::shared::output::{Format, count, note, size};
+use crate::shared::output::{Format, count, note, or_sites, size};
 use crate::shared::progress::bar;
 use crate::shared::session::Session;
 use crate::shared::signals;
@@ -171,6 +171,9 @@ struct Putter {
 /// A file is stored.
 struct Stored {
     receipt: Receipt,
+    sites: SiteTolerance,
+    /// The receipt in words.
+    text: String,
     change: Option<Change>,
 }
 
@@ -184,8 +187,13 @@ impl Putter {
         input.attributes.add_to(&mut options.user_metadata);
         let source = FileSource::new(input, self.bar.clone(), self.allows_changes);
         let change = source.change();
-        let receipt = self.bucket.put(key, source, options).await?;
-        Ok(Stored { receipt, change: change.get().copied() })
+        let full = self.bucket.put_in_full(key, source, options, None, std::future::ready(Ok(None))).await?;
+        Ok(Stored {
+            text: full.to_string(),
+            receipt: full.receipt,
+            sites: full.sites,
+            change: change.get().copied(),
+        })
     }
 
     /// Puts a file of a tree. Returns `None` for a file that has an object already if `--if-absent` is given.
@@ -217,13 +225,13 @@ async fn put_one(
     let bar = bar(key.as_str(), input.size.unwrap_or_default());
     let stored = Putter::new(session, arguments, bucket.clone(), bar.clone()).put(&key, input).await;
     bar.finish_and_clear();
-    let Stored { receipt, change } = match stored {
+    let Stored { receipt, sites, text, change } = match stored {
         Err(error @ PutError::Source(_)) => {
             return Err(anyhow::Error::new(error).context(arguments.source.display().to_string()));
         }
         stored => stored?,
     };
-    let mut value = receipt_json(&key, &receipt);
+    let mut value = receipt_json(&key, &receipt, sites);
     value.changed = change.map(|change| change.to_string());
     let is_whole = change.is_none() || arguments.allow_changes;
     if !is_whole {
@@ -231,7 +239,7 @@ async fn put_one(
     }
     session.format.print(&value, || {
         format!(
-            "stored {}/{}, version {}, {}; {receipt}",
+            "stored {}/{}, version {}, {}; {text}",
             bucket.name(),
             printable(key.as_str()),
             receipt.version,
@@ -244,7 +252,7 @@ async fn put_one(
     Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn receipt_json(key: &ObjectKey, receipt: &Receipt) -> ReceiptJson {
+fn receipt_json(key: &ObjectKey, receipt: &Receipt, sites: SiteTolerance) -> ReceiptJson {
     ReceiptJson {
         key: key.as_str().to_owned(),
         version: receipt.version.0,
@@ -256,6 +264,7 @@ fn receipt_json(key: &ObjectKey, receipt: &Receipt) -> ReceiptJson {
             nodes: receipt.tolerates.nodes,
             racks: receipt.tolerates.racks,
         },
+        site_tolerance: sites.into(),
         below_policy: receipt.below_policy,
         slots_missing: receipt.slots_missing,
         changed: None,
@@ -272,6 +281,7 @@ struct ReceiptJson {
     crc32c: String,
     modified_ms: u64,
     tolerates: ToleranceJson,
+    site_tolerance: ObjectSitesJson,
     below_policy: bool,
     slots_missing: usize,
     /// How the file changed while it was read.
@@ -332,11 +342,13 @@ struct Summary {
     changed: Vec<(String, String)>,
     /// The fewest failures of disks and racks that any of the other files tolerates.
     tolerates: Option<(u32, u32)>,
+    /// The fewest sites that any of the other files tolerates.
+    sites: Option<SiteTolerance>,
 }
 
 impl Summary {
     fn add(&mut self, stored: Option<Stored>, file: &TreeFile) {
-        let Some(Stored { receipt, change }) = stored else {
+        let Some(Stored { receipt, sites, change, .. }) = stored else {
             self.existed += 1;
             return;
         };
@@ -349,6 +361,7 @@ impl Summary {
         }
         let (disks, racks) = self.tolerates.unwrap_or((u32::MAX, u32::MAX));
         self.tolerates = Some((receipt.tolerates.disks.min(disks), receipt.tolerates.racks.min(racks)));
+        self.sites = Some(sites.min_of(self.sites.unwrap_or(sites)));
     }
 
     fn reply(&self, left_out: &[LeftOut]) -> TreeJson {
@@ -364,6 +377,7 @@ impl Summary {
             others_tolerate_at_least: self
                 .tolerates
                 .map(|(disks, racks)| LeastToleranceJson { disks, racks }),
+            others_site_tolerance: self.sites.map(Into::into),
             left_out: left_out.iter().map(entry).collect(),
             changed: self.changed.iter().map(changed).collect(),
         }
@@ -378,6 +392,7 @@ impl Summary {
             let (disks, racks) = (count(disks.into(), "disk"), count(racks.into(), "rack"));
             let other = if self.inline > 0 { "other " } else { "" };
             line += &format!("; each {other}file tolerates at least: {disks}, {racks}");
+            line += &or_sites(self.sites.unwrap_or_default());
         }
         if self.existed > 0 {
             line += &format!("; skipped {} whose objects already exist", count(self.existed, "file"));
@@ -420,6 +435,7 @@ struct TreeJson {
     passed_over: usize,
     /// Covers the files that are not inline.
     others_tolerate_at_least: Option<LeastToleranceJson>,
+    others_site_tolerance: Option<ObjectSitesJson>,
     left_out: Vec<LeftOutJson>,
     changed: Vec<ChangedJson>,
 }
@@ -468,7 +484,7 @@ mod tests {
         let (version, modified) = (Version(1), Timestamp::ZERO);
         let receipt =
             Receipt { version, size, crc32c: 0, modified, tolerates, below_policy: false, slots_missing: 0 };
-        Stored { receipt, change: None }
+        Stored { receipt, sites: SiteTolerance::default(), text: String::new(), change: None }
     }
 
     /// The tolerated failures are those of files outside the metadata record. Without such files there is no number.

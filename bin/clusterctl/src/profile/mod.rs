@@ -9,10 +9,10 @@ use anyhow::Context;
 use proto::{ByteSize, InvalidInput, ProfileName, wire};
 use serde::Serialize;
 
+use crate::shared::level;
 use crate::shared::output::{count, domain, note, size, table};
 use crate::shared::question::ask;
 use crate::shared::session::Session;
-use crate::shared::traffic;
 
 /// The commands for profiles.
 #[derive(Debug, clap::Subcommand)]
@@ -180,7 +180,7 @@ async fn create_profile(session: &Session, new: &NewProfile) -> anyhow::Result<(
 
 async fn require_level(session: &Session, further_disks: u32) -> anyhow::Result<()> {
     if further_disks > 0 {
-        traffic::require_level(&session.connect().await?, "--further-disks").await?;
+        level::require(&session.connect().await?, "--further-disks").await?;
     }
     Ok(())
 }

@@ -9,10 +9,10 @@ use proto::traffic::{RECORDS_BUCKET, RECORDS_TENANT};
 use proto::{ErrorCode, ProfileName, wire};
 use serde::Serialize;
 
+use crate::shared::level;
 use crate::shared::output::{labelled, size};
 use crate::shared::question::warn;
 use crate::shared::session::Session;
-use crate::shared::traffic;
 
 /// The id of the expiry rule.
 const RULE: &str = "retention";
@@ -57,7 +57,7 @@ async fn settings(cluster: &Cluster<Host>) -> anyhow::Result<Option<wire::Bucket
 
 /// Whether the records are off although the cluster's level allows them.
 pub(super) async fn could_be_on(cluster: &Cluster<Host>) -> anyhow::Result<bool> {
-    Ok(settings(cluster).await?.is_none() && traffic::is_counted(cluster).await?)
+    Ok(settings(cluster).await?.is_none() && level::is_reached(cluster).await?)
 }
 
 fn keep_ms(bucket: &wire::Bucket) -> Option<u64> {
@@ -107,7 +107,7 @@ async fn switch_on(
 ) -> anyhow::Result<()> {
     ensure!(wanted_ms >= DAY_MS, "--keep has to be at least 1d");
     let admin = cluster.admin();
-    traffic::require_level(cluster, "--keep").await?;
+    level::require(cluster, "--keep").await?;
     let present = settings(cluster).await?;
     if let Some(present) = present.as_ref().filter(|bucket| bucket.objects > 0)
         && keep_ms(present).is_none_or(|present_ms| wanted_ms < present_ms)

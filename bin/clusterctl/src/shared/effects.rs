@@ -1,15 +1,15 @@
 //! The part that all plans have in common: the cluster before and after the change, the warnings, and the refusal.
 
 use anyhow::bail;
-use client::Admin;
+use client::{Admin, SiteTolerance};
 use os::Host;
 use proto::effects::Harm;
 use proto::wire::{Effects, Involvement, ProfileEffect, Standing};
 use proto::{ErrorCode, printable, wire};
 use serde::Serialize;
 
-use super::json::ToleranceJson;
-use super::output::{count, size, tolerance};
+use super::json::{SiteToleranceJson, ToleranceJson};
+use super::output::{count, or_sites, size, tolerance};
 
 /// The buckets of each kind that the text names.
 const BUCKETS_SHOWN: usize = 6;
@@ -56,7 +56,9 @@ fn of_profile(effect: &ProfileEffect) -> Vec<(&'static str, String)> {
     }
     let mut rows = vec![("puts", room)];
     if let Some((old, new)) = before.tolerance.zip(after.tolerance) {
-        rows.push(("survives", format!("{name}: {}", change(&failures(old), &failures(new)))));
+        let old = failures(old) + &or_sites(SiteTolerance::from_wire(before.site_tolerance));
+        let new = failures(new) + &or_sites(SiteTolerance::from_wire(after.site_tolerance));
+        rows.push(("survives", format!("{name}: {}", change(&old, &new))));
     }
     rows
 }
@@ -162,6 +164,7 @@ pub(crate) fn to_json(effects: Option<&Effects>) -> Option<EffectsJson> {
             nodes: it.nodes,
             racks: it.racks,
         }),
+        site_tolerance: standing.site_tolerance.map(Into::into),
     };
     let profile = |effect: &ProfileEffect| {
         let (before, after) = effect.standings()?;
@@ -216,6 +219,7 @@ struct StandingJson {
     writable_bytes: u64,
     limit: Option<String>,
     tolerates: Option<ToleranceJson>,
+    site_tolerance: Option<SiteToleranceJson>,
 }
 
 #[derive(Serialize)]

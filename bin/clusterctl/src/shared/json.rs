@@ -43,6 +43,19 @@ pub(crate) struct ToleranceJson {
     pub(crate) racks: u32,
 }
 
+/// The sites whose loss an object survives.
+#[derive(Serialize)]
+pub(crate) struct ObjectSitesJson {
+    sites: u32,
+    further_disks: u32,
+}
+
+impl From<client::SiteTolerance> for ObjectSitesJson {
+    fn from(tolerance: client::SiteTolerance) -> Self {
+        Self { sites: tolerance.sites, further_disks: tolerance.further_disks }
+    }
+}
+
 /// The sites whose loss the whole cluster survives, and those that its shards and its metadata servers survive by themselves.
 #[derive(Serialize)]
 pub(crate) struct SiteToleranceJson {

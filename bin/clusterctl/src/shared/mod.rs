@@ -10,6 +10,7 @@ pub(crate) mod exit;
 pub(crate) mod exposure;
 pub(crate) mod json;
 pub(crate) mod key_file;
+pub(crate) mod level;
 pub(crate) mod loss_limits;
 pub(crate) mod many;
 pub(crate) mod new_file;

@@ -180,6 +180,11 @@ pub(crate) fn view(status: &wire::GetStatusReply, text: &str) -> String {
     format!("as metadata server {} sees it, the leader of term {}\n{text}", status.leader_id, status.term)
 }
 
+/// The end of a list of tolerated failures: `, or 1 site and 1 further disk`. It is empty if no site is tolerated.
+pub(crate) fn or_sites(tolerance: client::SiteTolerance) -> String {
+    if tolerance.sites == 0 { String::new() } else { format!(", or {tolerance}") }
+}
+
 /// Returns the failures that data tolerates as text: `2 disks, 1 node or 1 rack`.
 pub(crate) fn tolerance(disks: u32, nodes: u32, racks: u32) -> String {
     let disks = count(disks.into(), "disk");

@@ -5,21 +5,17 @@ use std::cmp::Reverse;
 use client::Cluster;
 use os::Host;
 use proto::limits::{DAY_MS, HOUR_MS};
-use proto::traffic::{AUTHOR_DAYS, AUTHOR_HOURS, AddressState, RECORDS_TENANT};
+use proto::traffic::{AUTHOR_DAYS, AUTHOR_HOURS, AddressState};
 use proto::wire::{self, AuthorTraffic, Traffic, TrafficPeriod};
 use proto::{ErrorCode, TenantName};
 use serde::Serialize;
 
 use super::authors::{ActorJson, Authors};
+use super::level::is_too_old;
 use super::output::{bars, size, table};
 
 /// The addresses of one author in the text. JSON has all.
 const ADDRESSES_MAX: usize = 4;
-
-/// Whether the cluster is below level 5, or its leader does not know the call.
-fn is_too_old(error: &client::Error) -> bool {
-    matches!(error.code(), Some(ErrorCode::UpgradeNeeded | ErrorCode::InvalidRequest))
-}
 
 /// The traffic of a tenant by day, without its authors.
 pub(crate) async fn days(
@@ -27,21 +23,6 @@ pub(crate) async fn days(
     tenant: &str,
 ) -> Result<wire::GetTrafficReply, client::Error> {
     cluster.ask(wire::GetTraffic { tenant: tenant.to_owned(), after: 0, only_days: true }).await
-}
-
-/// Whether the cluster has level 5. The leader checks that before it looks for the tenant, so any name serves.
-pub(crate) async fn is_counted(cluster: &Cluster<Host>) -> anyhow::Result<bool> {
-    match days(cluster, RECORDS_TENANT).await {
-        Err(error) if is_too_old(&error) => Ok(false),
-        Err(error) if error.code() != Some(ErrorCode::NoSuchTenant) => Err(error.into()),
-        _ => Ok(true),
-    }
-}
-
-/// An older leader would drop the fields of level 5 without a word, so commands ask this first. `feature` is the subject of the error.
-pub(crate) async fn require_level(cluster: &Cluster<Host>, feature: &str) -> anyhow::Result<()> {
-    anyhow::ensure!(is_counted(cluster).await?, "{feature} needs level 5: see `clusterctl upgrade status`");
-    Ok(())
 }
 
 /// All traffic of a tenant. It is empty below level 5, and for a removed tenant.

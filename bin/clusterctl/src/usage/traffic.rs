@@ -7,6 +7,7 @@ use proto::wire::{self, Traffic};
 use serde::Serialize;
 
 use super::{Arguments, text};
+use crate::shared::level;
 use crate::shared::output::{line, size, table, time};
 use crate::shared::progress::counter;
 use crate::shared::session::Session;
@@ -26,7 +27,7 @@ struct TrafficJson {
 
 pub(super) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
-    traffic::require_level(&cluster, "--traffic").await?;
+    level::require(&cluster, "--traffic").await?;
     let names = match &arguments.name {
         Some(name) => vec![name.to_string()],
         None => {

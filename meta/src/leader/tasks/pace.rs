@@ -183,6 +183,19 @@ pub fn move_limits(state: &MetaState, node: NodeId, default: &Throttle) -> Vec<w
     limits
 }
 
+/// The node's part of the limit on reads from other sites; 0 for no limit. The nodes of a site that have work share it evenly.
+pub(crate) fn link_limit(state: &MetaState, node: NodeId) -> u64 {
+    let limit = state.upkeep().node_limits.and_then(|limits| limits.link_bytes_per_s).unwrap_or(0);
+    if limit == 0 {
+        return 0;
+    }
+    let nodes = state.map().nodes();
+    let site = nodes.get(&node).map(|node| &node.site);
+    let neighbours = nodes.values().filter(|other| other.id != node && Some(&other.site) == site);
+    let busy = neighbours.filter(|other| state::map::work::assign::has_work(state, other.id)).count();
+    limit.div_ceil(1 + busy as u64)
+}
+
 /// The one limit for all slots that move to a node before 0.5.0; 0 for no limit. It is the sum of the node's parts of the tasks.
 pub fn move_limit(state: &MetaState, node: NodeId, default: &Throttle) -> u64 {
     let (map, work) = (state.map(), state.work());

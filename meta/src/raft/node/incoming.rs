@@ -78,7 +78,8 @@ impl<E: DaemonEnv> RaftNode<E> {
 
     fn with_report(&self, reply: wire::RaftAppendReply) -> wire::RaftAppendReply {
         let wall_ms = self.own_wall().as_millis();
-        let Report { certificate_end_ms, flush_ms, unapplied_entries, stalled_ms, rack } = self.report();
+        let Report { certificate_end_ms, flush_ms, unapplied_entries, stalled_ms, rack, reached, unreached } =
+            self.report();
         wire::RaftAppendReply {
             wall_ms,
             certificate_end_ms,
@@ -86,6 +87,8 @@ impl<E: DaemonEnv> RaftNode<E> {
             unapplied_entries,
             stalled_ms,
             rack,
+            reached,
+            unreached,
             volumes: self.peers.volumes.of(self.id.0),
             ..reply
         }

@@ -10,6 +10,7 @@ use openraft::{ChangeMembers, Instant, RaftMetrics};
 use proto::{ErrorCode, Failure, Identity, InvalidInput, MetaId, wire};
 
 use super::{RaftNode, stopped};
+use crate::raft::peers::links::Links;
 use crate::raft::types::{RaftPeer, TypeConfig};
 
 /// Longest address of a member that is kept.
@@ -79,6 +80,8 @@ impl<E: DaemonEnv> RaftNode<E> {
                 flush_ms: report.flush_ms,
                 stalled_ms: report.stalled_ms,
                 rack: report.rack,
+                reached: report.reached,
+                unreached: report.unreached,
                 unapplied_entries: report.unapplied_entries,
                 volumes: self.peers.volumes.of(member.id),
                 snapshot: self.peers.catch_ups.progress(member.id),
@@ -281,6 +284,11 @@ impl<E: DaemonEnv> RaftNode<E> {
             Some((status.matched_index, member.id))
         });
         others.max().map(|(_, id)| MetaId(id))
+    }
+
+    /// The results of this server's calls to the other followers.
+    pub(crate) fn links(&self) -> &Links {
+        &self.peers.links
     }
 
     /// Notes the address that a member has sent in a request. An empty address is ignored.

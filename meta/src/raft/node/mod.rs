@@ -359,6 +359,8 @@ impl<E: DaemonEnv> RaftNode<E> {
             certificate_end_ms: certificate_end.map_or(0, Timestamp::as_millis),
             flush_ms: self.flush_times.mean_ms(),
             rack: self.peers.rack.clone(),
+            reached: self.peers.links.reached(),
+            unreached: self.peers.links.unreached(),
             stalled_ms: self
                 .progress
                 .stall()

@@ -3,6 +3,7 @@
 pub mod addresses;
 pub mod clocks;
 pub mod flush_times;
+pub mod links;
 pub mod reports;
 pub mod volumes;
 
@@ -11,6 +12,7 @@ use std::sync::atomic::AtomicU64;
 
 use crate::raft::peers::addresses::Addresses;
 use crate::raft::peers::clocks::Clocks;
+use crate::raft::peers::links::Links;
 use crate::raft::peers::reports::Reports;
 use crate::raft::peers::volumes::Volumes;
 use crate::raft::snapshot::catch_up::CatchUps;
@@ -22,6 +24,8 @@ pub struct Peers {
     pub clocks: Clocks,
     /// The members' certificates and flush times.
     pub reports: Reports,
+    /// The other followers that this server reaches.
+    pub links: Links,
     /// How full the file systems are that the members need, including those of this server.
     pub volumes: Volumes,
     /// The configured rack of this server as RACK or SITE/RACK; empty if there is none.

@@ -7,6 +7,9 @@ use std::sync::Arc;
 use env::Lock;
 use proto::wire;
 
+/// The most ids that are kept of a list in a report.
+const IDS_MAX: usize = 16;
+
 /// One member's report about itself. Unknown values are 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Report {
@@ -20,6 +23,10 @@ pub(crate) struct Report {
     pub(crate) stalled_ms: u64,
     /// The configured rack.
     pub(crate) rack: String,
+    /// The other followers that keep answering the member: see [`links`](super::links).
+    pub(crate) reached: Vec<u64>,
+    /// The other followers that keep failing to answer the member.
+    pub(crate) unreached: Vec<u64>,
 }
 
 /// The last report of each member. Clones share one set.
@@ -32,9 +39,11 @@ impl Reports {
         let wire::RaftAppendReply { certificate_end_ms, flush_ms, unapplied_entries, stalled_ms, .. } =
             *reply;
         let rack = state::shortened(&reply.rack, 2 * proto::limits::NAME_BYTES_MAX + 1);
-        self.0
-            .lock()
-            .insert(member, Report { certificate_end_ms, flush_ms, unapplied_entries, stalled_ms, rack });
+        let reached = reply.reached.iter().copied().take(IDS_MAX).collect();
+        let unreached = reply.unreached.iter().copied().take(IDS_MAX).collect();
+        let report =
+            Report { certificate_end_ms, flush_ms, unapplied_entries, stalled_ms, rack, reached, unreached };
+        self.0.lock().insert(member, report);
     }
 
     /// Forgets the stall of a member that has not answered, since its process may have ended.

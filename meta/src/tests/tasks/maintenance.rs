@@ -51,7 +51,7 @@ fn invalid_requests_are_refused() {
         (node(1), 0, "", ErrorCode::InvalidRequest, "more than 0s"),
         (node(1), MAINTENANCE_MS_MAX + 1, "", ErrorCode::InvalidRequest, "at most 3d"),
         (node(1), 1, &*"x".repeat(201), ErrorCode::InvalidRequest, "shorten"),
-        (meta, 1, "", ErrorCode::InvalidRequest, "storage node or of a rack"),
+        (meta, 1, "", ErrorCode::InvalidRequest, "storage node, a rack or a site"),
         (node(9), 1, "", ErrorCode::StaleNode, "no storage node 9"),
     ] {
         let action = start(&mut cluster, of, duration_ms, reason);

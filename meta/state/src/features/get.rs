@@ -69,7 +69,10 @@ pub fn get_object(state: &SiteLayer, kv: &dyn KvRead, get: &wire::GetObject) -> 
         }
         reply.extents.push(extent);
     }
-    reply.tolerance = (!extents.is_empty()).then(|| tolerates.into());
+    if !extents.is_empty() {
+        reply.tolerance = Some(tolerates.into());
+        reply.site_tolerance = tolerates.site_promise();
+    }
     reply.inline = found.inline;
     Ok(reply)
 }

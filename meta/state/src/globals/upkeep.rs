@@ -48,10 +48,16 @@ impl GlobalLayer {
     pub(crate) fn set_node_limits(&mut self, tx: &mut Tx<'_>, set: wire::SetNodeLimits) -> Result<Outcome> {
         self.change_upkeep(tx, |row| {
             let before = row.node_limits.unwrap_or_default();
-            row.node_limits = set.changes.map(|changes| wire::NodeLimits {
-                repair_bytes_per_s: changes.repair_bytes_per_s.or(before.repair_bytes_per_s),
-                move_bytes_per_s: changes.move_bytes_per_s.or(before.move_bytes_per_s),
-            });
+            row.node_limits = match (set.changes, before.link_bytes_per_s) {
+                (Some(changes), _) => Some(wire::NodeLimits {
+                    repair_bytes_per_s: changes.repair_bytes_per_s.or(before.repair_bytes_per_s),
+                    move_bytes_per_s: changes.move_bytes_per_s.or(before.move_bytes_per_s),
+                    link_bytes_per_s: changes.link_bytes_per_s.or(before.link_bytes_per_s),
+                }),
+                (None, None) => None,
+                // The configuration has no limit for the links, so the end of a passing limit must not lift that one.
+                (None, link_bytes_per_s) => Some(wire::NodeLimits { link_bytes_per_s, ..Default::default() }),
+            };
         });
         Ok(Outcome::Done(true))
     }

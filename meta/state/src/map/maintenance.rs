@@ -81,7 +81,9 @@ impl MapLayer {
 
     fn storage_nodes(&self, of: Option<&wire::CanStop>) -> Result<BTreeSet<NodeId>> {
         match of.and_then(|of| of.daemons.as_ref()) {
-            None | Some(Daemons::Meta(_)) => Err(invalid("a maintenance is of a storage node or of a rack")),
+            None | Some(Daemons::Meta(_)) => {
+                Err(invalid("a maintenance is of a storage node, a rack or a site"))
+            }
             Some(daemons) => nodes_meant(self, daemons),
         }
     }

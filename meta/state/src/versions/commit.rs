@@ -84,7 +84,21 @@ impl VersionLayer {
         };
         self.list_extents(tx, &mut row, extents);
         let reply = self.place(tx, bucket_id, key.as_bytes(), found, row)?;
-        Ok(Outcome::CommitObject(wire::CommitObjectReply { tolerance, ..reply }))
+        Ok(self.committed(reply, tolerance))
+    }
+
+    /// The outcome of a commit whose extents have this tolerance.
+    pub(crate) fn committed(
+        &self,
+        mut reply: wire::CommitObjectReply,
+        tolerance: Option<Tolerance>,
+    ) -> Outcome {
+        reply.tolerance = tolerance.map(Into::into);
+        // Outcomes are stored, so they must be the same on an older server.
+        if self.level() >= Level::SITES {
+            reply.site_tolerance = tolerance.and_then(Tolerance::site_promise);
+        }
+        Outcome::CommitObject(reply)
     }
 
     /// The extents of a commit, and the failures that the object tolerates; `None` for an object without extents.
@@ -93,7 +107,7 @@ impl VersionLayer {
         tx: &Tx<'_>,
         commit: &wire::CommitObject,
         profiles: WriteProfiles,
-    ) -> Result<(Vec<NewExtent>, Option<wire::Tolerance>)> {
+    ) -> Result<(Vec<NewExtent>, Option<Tolerance>)> {
         if commit.extents.is_empty() {
             return Ok((Vec::new(), None));
         }
@@ -126,7 +140,7 @@ impl VersionLayer {
             }
             extents.push(NewExtent { id, group, length: extent.length, missing: extent.missing });
         }
-        Ok((extents, Some(tolerance.into())))
+        Ok((extents, Some(tolerance)))
     }
 
     /// Checks that the extent lies in a group that the bucket may use. Returns the failures that the extent tolerates.

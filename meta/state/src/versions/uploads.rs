@@ -184,12 +184,12 @@ impl VersionLayer {
             payer: tx.payer,
         };
         tx.put(t::PARTS, part_key, &row);
-        Ok(Outcome::CommitObject(wire::CommitObjectReply {
+        let reply = wire::CommitObjectReply {
             version: tx.version.0,
             modified_ms: row.modified_ms,
-            tolerance,
             ..Default::default()
-        }))
+        };
+        Ok(self.committed(reply, tolerance))
     }
 
     /// Counts a part in its upload, or refuses it. An upload that began below level 4 has no counts.

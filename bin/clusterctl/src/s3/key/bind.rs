@@ -14,9 +14,9 @@ use serde::Serialize;
 
 use super::{Added, find, limits_text};
 use crate::shared::key_file::KeyFile;
+use crate::shared::level;
 use crate::shared::output::{note, table, time};
 use crate::shared::session::Session;
-use crate::shared::traffic;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -38,7 +38,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let cluster = session.connect().await?;
     let id = &arguments.id;
     let old = find(cluster.admin().sealed_access_keys().await?, id)?;
-    traffic::require_level(&cluster, "a binding to networks").await?;
+    level::require(&cluster, "a binding to networks").await?;
     if arguments.from.is_empty() {
         return propose(session, &cluster, &old).await;
     }

@@ -19,10 +19,10 @@ use serde::Serialize;
 use crate::shared::approval::{self, Request, RequestJson, Submitted};
 use crate::shared::arguments::Limit;
 use crate::shared::key_file::KeyFile;
+use crate::shared::level;
 use crate::shared::loss_limits::{self, LossLimitJson, LossLimits};
 use crate::shared::output::{note, table, time};
 use crate::shared::session::Session;
-use crate::shared::traffic;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeyCommand {
@@ -207,7 +207,7 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
         end.context("--days is too large: use --days 0 for a key that never expires")?
     };
     if !networks.is_empty() {
-        traffic::require_level(&cluster, "--from").await?;
+        level::require(&cluster, "--from").await?;
     }
     let description = new.description.clone();
     let key =
@@ -469,7 +469,7 @@ async fn limit_key(
             bytes != Some(0),
             "a key that may read nothing needs no limit: suspend it, or give --read-bytes a larger size"
         );
-        traffic::require_level(&session.connect().await?, "--read-bytes").await?;
+        level::require(&session.connect().await?, "--read-bytes").await?;
         set.read_bytes_max = Some(bytes.unwrap_or(0));
     }
     let read_bytes_max = Some(set.read_bytes_max.unwrap_or(key.read_bytes_max)).filter(|max| *max != 0);
