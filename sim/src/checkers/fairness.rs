@@ -103,7 +103,8 @@ async fn compete(cluster: &Cluster, [greedy_host, modest_host, gateway_host]: &[
 
 /// The longest time of a round trip, and of a flush at its other end.
 fn step(cluster: &Cluster) -> Duration {
-    Duration::from_micros(2 * cluster.plan.network.latency_us.1 + 2 * cluster.plan.disk_us_max)
+    let latency_us = cluster.plan.network.latency_us.1 + cluster.plan.sites.map_or(0, |sites| sites.delay_us);
+    Duration::from_micros(2 * latency_us + 2 * cluster.plan.disk_us_max)
 }
 
 /// One burst of the greedy tenant, and the operations of the modest one beside it.

@@ -42,6 +42,7 @@ pub mod rules;
 mod scrub;
 mod settings;
 mod shards;
+mod slow_disks;
 mod space;
 mod status;
 mod stops;
@@ -297,9 +298,9 @@ pub const TABLE: &[Checker] = &[
     ),
     checker(
         outages::NAME,
-        "health names a single lasting fault within 30 s, and the metadata service goes on; full volumes refuse new rows; a full disk gives a slot away",
+        "health names a single lasting fault within 30 s, and the metadata service goes on; full volumes refuse new rows; a full disk gives a slot away; a slow disk is named",
         "a daemon that is alive may still be of no use",
-        "checkers/outages.rs, checkers/full_disks.rs",
+        "checkers/outages.rs, checkers/full_disks.rs, checkers/slow_disks.rs",
     ),
     checker(
         portal::NAME,

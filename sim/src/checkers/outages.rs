@@ -31,6 +31,9 @@ pub(crate) async fn check(cluster: &Arc<Cluster>) {
     if !cluster.plan.beyond && draws.chance(400_000) {
         return super::drains::check(cluster).await;
     }
+    if !cluster.plan.beyond && draws.chance(150_000) {
+        return super::slow_disks::check(cluster, &latest).await;
+    }
     let Some((what, effects, subject)) = draw(cluster, &latest) else { return };
     cluster.world.event(None, "outage", &[], || format!("{what} of {subject:?}"));
     active::begin(cluster, u64::MAX, effects);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use monitor::health::{Subject, problems};
 use placement::Health;
-use proto::{NodeId, StripeIndex, wire};
+use proto::{MetaId, NodeId, StripeIndex, wire};
 use simhost::Stream;
 
 use crate::model::{Checked, ensure};
@@ -15,6 +15,7 @@ use crate::world::fault_class::FaultClass;
 use crate::world::oracle::{self, Metadata};
 use crate::world::process::lock;
 use crate::world::reach::RETURN;
+use crate::world::sites::SitesPlan;
 use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
@@ -112,9 +113,38 @@ async fn check_tolerance(cluster: &Cluster, draws: &Stream) -> Checked {
     if let Some(told) = least.filter(|_| status.groups_unreadable == 0) {
         check_spare(cluster, &latest, &[], told).map_err(|error| format!("status: {error}"))?;
     }
+    if let Some(told) = status.site_tolerance {
+        check_site(cluster, &latest, &status, told, draws)
+            .map_err(|error| format!("status: {told:?}: {error}"))?;
+    }
     if let Some(told) = outlook.tolerance.filter(|_| outlook.unreadable.is_none()) {
         check_spare(cluster, &latest, &failed, told.disks as usize)
             .map_err(|error| format!("whatif for the nodes {failed:?}: {error}"))?;
+    }
+    Ok(())
+}
+
+/// Checks that the shards and the voters survive one of the real sites, as far as the status says so.
+fn check_site(
+    cluster: &Cluster,
+    latest: &Metadata,
+    status: &wire::GetStatusReply,
+    told: wire::SiteTolerance,
+    draws: &Stream,
+) -> Checked {
+    let Some(sites) = cluster.plan.sites else { return Ok(()) };
+    let site = 1 + u32::try_from(draws.below(sites.count.into()))?;
+    if told.sites_of_voters > 0 {
+        let members = status.members.iter().filter_map(|status| status.member.as_ref());
+        let voters = Vec::from_iter(members.filter(|member| member.voter));
+        let left = voters.iter().filter(|voter| SitesPlan::of_meta(MetaId(voter.id)) != site).count();
+        ensure!(2 * left > voters.len(), "without site {site}, only {left} of {voters:?} are left");
+    }
+    if told.sites_of_shards > 0 {
+        let mut dark = cluster.nodes();
+        dark.retain(|node| cluster.plan.site_of(node.rack) == site);
+        let dark = Vec::from_iter(dark.iter().map(|node| node.id.0));
+        check_spare(cluster, latest, &dark, told.further_disks as usize)?;
     }
     Ok(())
 }

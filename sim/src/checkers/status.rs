@@ -82,10 +82,16 @@ fn at_rest(cluster: &Cluster, status: &wire::GetStatusReply) -> Result<(), Strin
     }
     let (profile, whole) = (&cluster.plan.profile, &status.groups_by_disks_tolerated);
     let tolerated = usize::try_from(profile.m).unwrap_or(usize::MAX);
-    if profile.local_groups == 0 && whole.get(tolerated).copied().unwrap_or(0) != status.groups {
+    // At several sites, small objects may have fewer copies than that.
+    let map = latest.machine.map();
+    let has_few_copies = |group: &&placement::Group| {
+        let of_group = map.profiles().get(&group.profile);
+        of_group.is_some_and(|it| it.further_disks() > 0 && it.small().is_none() && it.slots() <= tolerated)
+    };
+    let expected = status.groups - map.groups().values().filter(has_few_copies).count() as u64;
+    if profile.local_groups == 0 && whole.get(tolerated).copied().unwrap_or(0) != expected {
         return Err(format!(
-            "each of {} groups may lose {tolerated} disks, and the status tells of {whole:?}",
-            status.groups
+            "each of {expected} groups may lose {tolerated} disks, and the status tells of {whole:?}"
         ));
     }
     let members = status.members.iter().filter(|member| member.answered_ms_ago.is_some()).count();

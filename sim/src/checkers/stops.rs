@@ -17,6 +17,7 @@ use crate::world::cluster::Cluster;
 use crate::world::excuse::Excuse;
 use crate::world::oracle::{self, Metadata};
 use crate::world::process::{Process, lock};
+use crate::world::sites::{self, SitesPlan};
 use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
@@ -53,14 +54,14 @@ pub async fn stops(cluster: &Arc<Cluster>) {
         });
         if !answer.yes {
             cluster.world.probe("a daemon had to go on");
-        } else if !stopped.add(cluster, &daemons, &answer.nodes) {
+        } else if !stopped.add(cluster, &daemons, &answer) {
             break;
         }
     }
     stopped.end(cluster).await;
 }
 
-/// A daemon, or a rack.
+/// A daemon, a rack or a site.
 fn choose(cluster: &Cluster, latest: &Metadata, stream: &Stream) -> Option<Daemons> {
     let metas: Vec<_> = cluster.metas().into_iter().filter(|meta| meta.process.is_wanted()).collect();
     if stream.chance(250_000) {
@@ -71,7 +72,9 @@ fn choose(cluster: &Cluster, latest: &Metadata, stream: &Stream) -> Option<Daemo
     let wanted = nodes.iter().filter(|node| node.process.is_wanted()).filter_map(|node| known(node.id));
     let wanted: Vec<_> = wanted.collect();
     let node = stream.pick(&wanted)?;
-    Some(if stream.chance(300_000) {
+    Some(if cluster.plan.sites.is_some() && stream.chance(400_000) {
+        Daemons::Site(node.site.to_string())
+    } else if stream.chance(300_000) {
         Daemons::Rack(format!("{}/{}", node.site, node.rack))
     } else {
         Daemons::Node(node.id.0)
@@ -88,8 +91,9 @@ struct Stopped {
 
 impl Stopped {
     /// Stops another daemon. Returns false if the cluster does not allow it.
-    fn add(&mut self, cluster: &Cluster, daemons: &Daemons, nodes: &[u32]) -> bool {
-        let all: BTreeSet<NodeId> = nodes.iter().copied().map(NodeId).chain(self.nodes.clone()).collect();
+    fn add(&mut self, cluster: &Cluster, daemons: &Daemons, answer: &wire::CanStopReply) -> bool {
+        let all: BTreeSet<NodeId> =
+            answer.nodes.iter().copied().map(NodeId).chain(self.nodes.clone()).collect();
         if let Some(extent) = undecodable_without(cluster, &all, true) {
             let text = format!(
                 "{daemons:?} may stop beside {:?}, and extent {extent} would have too few shards",
@@ -101,8 +105,12 @@ impl Stopped {
             cluster.findings.excuse(Excuse::UnreadDamage);
             return false;
         }
-        let meta = if let Daemons::Meta(id) = daemons { Some(MetaId(*id)) } else { None };
-        let metas = cluster.metas().into_iter().filter(|host| Some(host.id) == meta);
+        let stops = |id: MetaId| match daemons {
+            Daemons::Meta(asked) => id.0 == *asked,
+            Daemons::Site(site) => sites::label(SitesPlan::of_meta(id)).as_str() == site,
+            Daemons::Node(_) | Daemons::Rack(_) => false,
+        };
+        let metas = cluster.metas().into_iter().filter(|host| stops(host.id));
         let hosts = cluster.nodes().into_iter().filter(|node| all.contains(&node.id));
         let processes = metas.map(|host| host.process.clone()).chain(hosts.map(|node| node.process.clone()));
         for process in processes.filter(Process::is_wanted) {

@@ -67,6 +67,7 @@ fn perform(fault: &Fault<'_>) -> Outcome {
         FaultClass::OldWork => requests::old_work(fault),
         FaultClass::OddAnswers => requests::odd_answers(fault),
         FaultClass::Firewall => network::firewall(fault),
+        FaultClass::CutSites => network::cut_sites(fault),
         FaultClass::VolumesFull => stores::volumes_full(fault),
         FaultClass::BreakSnapshots => metas::break_snapshots(fault),
         FaultClass::Poison => metas::poison(fault),

@@ -179,7 +179,11 @@ impl<'a> Episode<'a> {
             Step::Pause => set_tasks(cluster, TaskState::Paused).await?,
             Step::SlowDown => {
                 let rate = Some(SLOW_BYTES_PER_S);
-                let limits = wire::NodeLimits { repair_bytes_per_s: rate, move_bytes_per_s: rate };
+                let limits = wire::NodeLimits {
+                    repair_bytes_per_s: rate,
+                    move_bytes_per_s: rate,
+                    link_bytes_per_s: None,
+                };
                 cluster.admin().await?.set_node_limits(Some(limits)).await?;
             }
             Step::Orphan => late::leave_orphan(cluster, &fault.draws).await,

@@ -62,6 +62,18 @@ fn isolate_client(fault: &Fault<'_>, client: &Host) -> Outcome {
     outcome
 }
 
+/// The link between two of the three sites breaks in both directions.
+pub(super) fn cut_sites(fault: &Fault<'_>) -> Outcome {
+    let everybody = victims::everybody(fault.cluster);
+    let at = |site| {
+        let is_there = |host: &&Host| fault.cluster.site_of_host(host.id()) == Some(site);
+        Vec::from_iter(everybody.iter().filter(is_there).cloned())
+    };
+    // The first two sites always have shards, so their link matters most.
+    let [here, there] = [[1, 2], [1, 2], [1, 3], [2, 3]][fault.draws.index(4)];
+    cut(fault, &at(here), &at(there), true)
+}
+
 /// A node takes no connections, and still sends its heartbeats.
 pub(super) fn firewall(fault: &Fault<'_>) -> Outcome {
     let Some(node) = fault.pick(&victims::nodes(fault.cluster)) else { return Outcome::Nobody };

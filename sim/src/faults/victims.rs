@@ -35,11 +35,13 @@ pub(super) fn everybody(cluster: &Cluster) -> Vec<Host> {
     all.map(|process| process.host().clone()).collect()
 }
 
-/// The processes in a rack. Metadata servers are distributed over the racks of the nodes.
+/// The processes in a rack. Metadata servers are distributed over the racks of the nodes. At several sites, they have
+/// racks of their own.
 pub(super) fn in_rack(cluster: &Cluster, rack: u32) -> Vec<Process> {
     let racks = u64::try_from(cluster.plan.racks.len()).unwrap_or(1).max(1);
     let nodes = nodes(cluster).into_iter().filter(|node| node.rack == rack);
-    let metas = metas(cluster).into_iter().filter(|meta| meta.id.0 % racks + 1 == u64::from(rack));
+    let metas = if cluster.plan.sites.is_some() { Vec::new() } else { metas(cluster) };
+    let metas = metas.into_iter().filter(|meta| meta.id.0 % racks + 1 == u64::from(rack));
     nodes.map(|node| node.process.clone()).chain(metas.map(|meta| meta.process.clone())).collect()
 }
 

@@ -235,6 +235,7 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         A::SetProfile(_) | A::DeleteProfile(_) | A::SetBucketProfile(_) => 4,
         A::StartMaintenance(_) | A::EndMaintenance(_) | A::ExpireMaintenance(_) => 4,
         A::ClearDisk(_) | A::Withdraw(_) => 5,
+        A::SetNodeLimits(set) if set.changes.is_some_and(|changes| changes.link_bytes_per_s.is_some()) => 5,
         A::SetNodeLimits(_) | A::NoteDisk(_) => 4,
         A::SwapExtents(_) | A::ReleaseExtents(_) | A::NoteKeptBackups(_) => 4,
         A::CommitObject(put) if put.s3.is_none() && put.part.is_none() => 1,

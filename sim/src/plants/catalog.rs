@@ -332,6 +332,12 @@ pub const ALL: &[Plant] = &[
         PLAIN,
     ),
     plant(
+        "receipt-counts-racks",
+        "a receipt counts racks as sites",
+        Mechanism::Reply(wire::receipt_counts_racks),
+        "small,sites=2,storm-only",
+    ),
+    plant(
         "wrong-bytes",
         "a node gives out wrong bytes with right checksums",
         Mechanism::Payload(wire::read_header, wire::flip_first),

@@ -324,6 +324,14 @@ pub(super) fn receipt_too_good(_: &mut BugState, _: &Call, reply: &mut Reply) ->
     true
 }
 
+/// Receipts promise to tolerate as many sites as racks.
+pub(super) fn receipt_counts_racks(_: &mut BugState, _: &Call, reply: &mut Reply) -> bool {
+    let Reply::CommitObject(done) = reply else { return false };
+    let Some(tolerance) = done.tolerance else { return false };
+    done.site_tolerance.get_or_insert_default().sites_of_shards = tolerance.racks;
+    true
+}
+
 /// Nodes are asked to drop a wrong slot, of which they have no shards …
 pub(super) fn drop_another(memory: &mut BugState, _: &Call, reply: &mut Reply) -> bool {
     let Reply::TakeWork(work) = reply else { return false };

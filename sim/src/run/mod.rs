@@ -28,6 +28,7 @@ mod recode;
 pub mod rehearsal;
 mod salvage;
 pub mod speed;
+mod stretched;
 mod undo;
 mod vault;
 mod work;
@@ -173,6 +174,7 @@ pub fn plan_of(options: &RunOptions) -> Plan {
         // A restore needs a grace period, and the cluster counts as healed only after its purge.
         plan.tunables.grace = Duration::from_millis(draws.between(15_000, 45_000));
     }
+    stretched::draw(&mut plan, options);
     if plan.has(Vault) {
         // Two sites and their copies take three times as long to simulate.
         (plan.storm, plan.load.size_max) = (plan.storm / 2, plan.load.size_max.min(VAULT_BYTES_MAX));

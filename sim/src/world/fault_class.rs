@@ -141,6 +141,8 @@ classes! {
     Firewall = "firewall",
     /// Other files fill the volumes of metadata servers into their reserve.
     VolumesFull = "volumes-full",
+    /// Two sites lose each other, while both reach the third one. The run then has a cluster at several sites.
+    CutSites = "cut-sites",
     /// A follower falls behind, and transfers of snapshots break.
     BreakSnapshots = "break-snapshots",
     /// A command panics on all metadata servers.
@@ -256,6 +258,8 @@ impl FaultClass {
             Vault => !matches!(other, ClockJump | ClockDrift),
             // No sealing key opens the invented keys of the guests, so a rotation would refuse to retire a key.
             Rotation => other != Guests,
+            // A profile for sites needs the newest level from the beginning.
+            CutSites => other != Upgrade,
             _ => true,
         }
     }

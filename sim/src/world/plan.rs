@@ -615,7 +615,10 @@ const AIMED: [(FaultClass, u32, u64); 4] = [
 fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
     let share = [100_000, 300_000, 500_000][stream.index(3)];
     let mut faults = BTreeMap::new();
-    for class in FaultClass::ALL.into_iter().filter(|class| !class.is_aimed()) {
+    // The cut between sites comes with the sites, which are drawn later.
+    for class in
+        FaultClass::ALL.into_iter().filter(|class| !class.is_aimed() && *class != FaultClass::CutSites)
+    {
         let pace = ms(stream, 1_500, 20_000);
         let (share, pace) =
             if class.is_mild() { (share.max(MILD_SHARE_PPM), pace / 2) } else { (share, pace) };

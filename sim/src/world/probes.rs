@@ -116,6 +116,10 @@ pub const ALL: &[(&str, &str)] = &[
         "the log says: a round of the leader failed; the next one starts over",
     ),
     ("a disk was far slower than its peers", "the log says: disk is slow: clients avoid it"),
+    (
+        "a leader gave way to one of two sites that had lost each other",
+        "the log says: two sites have lost each other: one of them takes the lead, and goes on without the other",
+    ),
     ("a disk stayed away and its slots moved", "the log says: disk is out: its slots move to other disks"),
     (
         "an outage was not taken for a loss",

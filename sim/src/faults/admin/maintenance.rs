@@ -43,10 +43,12 @@ pub(in super::super) fn maintain(fault: &Fault<'_>) -> Outcome {
     let announced = if fault.draws.chance(200_000) { away / 2 } else { away + fault.lasting(3_000, 10_000) };
     let [is_forced, is_ended] = [200_000, 500_000].map(|ppm| fault.draws.chance(ppm));
     let rate = || fault.draws.chance(500_000).then(|| fault.draws.between(8, 64) << 20);
-    let limits = fault
-        .draws
-        .chance(300_000)
-        .then(|| NodeLimits { repair_bytes_per_s: rate(), move_bytes_per_s: rate() });
+    let link_rate = || if fault.cluster.plan.sites.is_some() { rate() } else { None };
+    let limits = fault.draws.chance(300_000).then(|| NodeLimits {
+        repair_bytes_per_s: rate(),
+        move_bytes_per_s: rate(),
+        link_bytes_per_s: link_rate(),
+    });
     let outcome = fault.hits(None, || format!("{daemons:?} for {announced:?}, away for {away:?}"));
     let cluster = fault.cluster.clone();
     let draws = fault.draws.fork("steps");

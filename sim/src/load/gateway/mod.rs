@@ -72,6 +72,9 @@ pub(crate) fn start(cluster: &Arc<Cluster>) -> Load {
     cluster.world.spawn("access-key", make_key(cluster.clone(), KEY));
     let state = Arc::new(State::default());
     let host = add_host(cluster, "s3-1");
+    if let Some(sites) = cluster.plan.sites {
+        sites.place(&cluster.world, &host, sites.count);
+    }
     // The cluster owns the process, so the process has only a weak reference to the cluster.
     let (weak, shared): (Weak<Cluster>, _) = (Arc::downgrade(cluster), state.clone());
     let process = Process::supervise(host, Level::NEWEST, move |env, _| {
@@ -123,6 +126,9 @@ pub(super) async fn connect_with(
     let client = Client::connect(env.clone(), options).await.ok()?;
     client.set_extent_stripes_max(tunables.extent_stripes_max);
     client.set_part_time(tunables.part_time);
+    if let Some(site) = cluster.site_of_host(env.life().host().id()) {
+        client.set_site(crate::world::sites::label(site));
+    }
     adjust(&client);
     let settings = Settings { profile: PROFILE.parse().ok()?, public: BTreeMap::new(), limits: LIMITS };
     Some(Gateway::new(env, client, lock(&cluster.sealing).clone(), settings))

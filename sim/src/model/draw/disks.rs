@@ -38,7 +38,11 @@ pub(crate) fn command(draw: &Draw<'_>, replica: &Replica) -> Action {
             let number = Some(draw.draws.below(3));
             match draw.draws.below(6) {
                 4 => action!(SetNodeLimits {
-                    changes: wire::NodeLimits { repair_bytes_per_s: number, move_bytes_per_s: None },
+                    changes: wire::NodeLimits {
+                        repair_bytes_per_s: number,
+                        move_bytes_per_s: None,
+                        link_bytes_per_s: number.filter(|number| *number == 2)
+                    },
                     command_id
                 }),
                 5 => action!(NoteDisk {

@@ -72,6 +72,7 @@ pub(super) fn make_small(plan: &mut Plan) {
     let draws = Stream::new(plan.seed).fork("grace");
     plan.profile = ProfilePlan { k: 2, m: 1, slots_per_disk: 3, ..Plan::bench(0).profile };
     (plan.racks, plan.room) = (vec![vec![NodePlan { disks: vec![DISK_BYTES] }]; 4], None);
+    plan.sites = None;
     (plan.focus.is_alone, plan.purges_early) = (true, false);
     // A short grace period lets the purge run, but a day of wrong clocks may end it.
     let grace_ms = if draws.chance(600_000) { 7 * DAY_MS } else { draws.between(2_000, 15_000) };

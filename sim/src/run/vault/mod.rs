@@ -222,11 +222,11 @@ impl Sites {
         self.restore().await.blame(EXACT)?;
         let mut as_of_ms = None;
         // The lies would replace a planted bug in the tap, and its control has to be the same run.
-        if self.draws.chance(500_000) && options.chosen_recipe().is_none() {
+        if self.draws.chance(700_000) && options.chosen_recipe().is_none() {
             self.phase(4, "attack");
             as_of_ms = self.keeps_long.then(|| self.now_ms());
             self.attack().await?;
-            if as_of_ms.is_none() && self.draws.chance(500_000) {
+            if as_of_ms.is_none() && self.draws.chance(700_000) {
                 self.take_over(SECOND_SITE, None).await.blame(REVERSIBLE)?;
                 self.world.probe("a vault took over forged points");
                 self.work(SECOND_SITE, 5 * SECOND).await;

@@ -71,6 +71,8 @@ pub(crate) struct State {
     pub(crate) done: ExecutedCommands,
     /// For each extent, the mask of the slots of which nodes have acknowledged a shard.
     pub(crate) written: BTreeMap<Bytes, u32>,
+    /// The sites that the receipt of each version has promised, until the checker of receipts takes them.
+    pub(crate) promised_sites: BTreeMap<u64, proto::wire::SiteTolerance>,
     /// The checksums of the blocks of each shard that a node has acknowledged.
     pub(crate) acknowledged: BTreeMap<ShardName, Vec<u32>>,
     /// The checksums that the shards of the ledger's committed puts must have.
@@ -236,6 +238,9 @@ impl State {
                 let after = told.entry(map.map_version).or_insert(before.unwrap_or_default());
                 after.retain(|group, _| !map.gone.contains(group));
                 after.extend(epochs);
+            }
+            Reply::CommitObject(receipt) => {
+                self.promised_sites.extend(receipt.site_tolerance.map(|sites| (receipt.version, sites)));
             }
             Reply::OpenPut(open) => {
                 open.small_groups
