@@ -51,6 +51,9 @@ pub(crate) struct Arguments {
     /// The version from which the cluster is upgraded: a folder in --released, or "current". Default: the seed decides
     #[arg(long, value_name = "VERSION")]
     from: Option<String>,
+    /// Spread the cluster over three sites, with a code that survives a site and a disk. Faults of a rack then strike a whole site
+    #[arg(long, conflicts_with = "from")]
+    pub(crate) sites: bool,
     /// The directory of the released versions
     #[arg(long, env = "CADOLE_RELEASED", value_name = "DIR")]
     released: Option<PathBuf>,
@@ -123,6 +126,8 @@ impl Arguments {
         let folders = self.releases()?;
         match self.from.as_deref() {
             Some(CURRENT) => Ok(None),
+            // No released version knows a profile for sites.
+            None if self.sites => Ok(None),
             Some(name) => match folders.iter().find(|folder| folder.ends_with(name)) {
                 Some(folder) => Ok(Some(folder.clone())),
                 None => bail!(
@@ -142,7 +147,8 @@ impl Arguments {
         let from = release.as_ref().and_then(|folder| folder.file_name()?.to_str()).unwrap_or(CURRENT);
         let is_xtask = std::env::var("CARGO_PKG_NAME").is_ok_and(|name| name == "xtask");
         let (program, rounds) = (if is_xtask { "cargo xtask chaos" } else { "cadole-chaos" }, rounds.max(1));
-        let mut line = format!("{program} --seed {seed} --rounds {rounds} --from {}", shell_word(from));
+        let start = if self.sites { "--sites".to_owned() } else { format!("--from {}", shell_word(from)) };
+        let mut line = format!("{program} --seed {seed} --rounds {rounds} {start}");
         let (made, omitted): (Vec<Kind>, _) =
             Kind::value_variants().iter().partition(|kind| kinds.contains(kind));
         if !self.only.is_empty() {
@@ -179,6 +185,12 @@ mod tests {
             typed.repeat(7, 2, &typed.kinds()).unwrap().split_once("chaos ").unwrap().1,
             r"--seed 7 --rounds 2 --from current --without kill,restore -- echo 'it'\''s $HOME' ''"
         );
+    }
+
+    #[test]
+    fn the_command_keeps_the_sites() {
+        let typed = Arguments::parse_from(["chaos", "--sites"]);
+        assert!(typed.repeat(7, 2, &typed.kinds()).unwrap().ends_with("--seed 7 --rounds 2 --sites"));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use simhost::Stream;
 
 use crate::arguments::Arguments;
 use crate::clients::{Load, WORKERS};
-use crate::cluster::{Cluster, GUEST, Machine, Role, SECRET, access_key};
+use crate::cluster::{Cluster, GUEST, Layout, Machine, Role, SECRET, access_key};
 use crate::faults;
 use crate::journal::{Journal, NO_VERDICT, worst};
 use crate::page::Page;
@@ -35,6 +35,7 @@ pub(crate) fn run(arguments: &Arguments, seed: u64, abilities: Abilities) -> any
     let cluster = Cluster::create(
         &dir,
         arguments.programs()?,
+        if arguments.sites { Layout::Sites } else { Layout::Racks },
         abilities.is_isolated,
         journal.clone(),
         runtime.handle().clone(),

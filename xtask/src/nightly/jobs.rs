@@ -170,6 +170,12 @@ fn listed() -> anyhow::Result<Vec<Job>> {
             Ok(chaos)
         }));
     }
+    jobs.push(Job::new("chaos-sites", move |seed| {
+        require(Prerequisite::Root, geteuid().is_root())?;
+        let mut chaos = chaos::command()?;
+        chaos.args(["--sites", "--minutes", &minutes(), "--seed", seed]);
+        Ok(chaos)
+    }));
     Ok(jobs)
 }
 

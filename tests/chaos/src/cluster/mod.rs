@@ -24,12 +24,29 @@ pub(crate) use machine::{Machine, Role};
 pub(crate) use setup::{GRACE, GUEST, SECRET, TENANT, VALIDITY, access_key};
 pub(crate) use volume::Volume;
 
-/// The first profile, and the one of recodings.
-pub(crate) const PROFILES: [&str; 2] = ["rs-4-2", "rs-3-2"];
 /// The longest time for healing, or for a command. It is generous, since no verdict may depend on the machine's speed.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(240);
 
+/// The places of the machines. Each of the three has two storage nodes and a metadata server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Layout {
+    Racks,
+    /// Each node has a rack of its own at its site.
+    Sites,
+}
+
+impl Layout {
+    /// The first profile, and the one of recodings. Each name has the form `rs-K-M`.
+    pub(crate) fn profiles(self) -> [&'static str; 2] {
+        match self {
+            Self::Racks => ["rs-4-2", "rs-3-2"],
+            Self::Sites => ["rs-3-3", "rs-2-3"],
+        }
+    }
+}
+
 pub(crate) struct Cluster {
+    pub(crate) layout: Layout,
     pub(crate) dir: PathBuf,
     /// The directory of the current programs.
     pub(crate) programs: PathBuf,

@@ -12,7 +12,7 @@ use os::{CredentialPaths, Credentials, Host, HostOptions};
 use proto::{Identity, MetaId, NodeId, wire};
 use tokio::runtime::Handle;
 
-use super::{Cluster, DEADLINE, Machine, PROFILES, Role, disks, network};
+use super::{Cluster, DEADLINE, Layout, Machine, Role, disks, network};
 use crate::journal::Journal;
 use crate::schedule::{DISKS, GATEWAYS, METAS, NODES, RACKS};
 use crate::system::{retry, run, words};
@@ -43,6 +43,7 @@ impl Cluster {
     pub(crate) fn create(
         dir: &Path,
         programs: PathBuf,
+        layout: Layout,
         is_isolated: bool,
         journal: Arc<Journal>,
         runtime: Handle,
@@ -79,6 +80,7 @@ impl Cluster {
         let installer = Installer::create(dir, metas.map(Machine::address).collect())?;
         let (operator, leader) = Default::default();
         Ok(Self {
+            layout,
             dir: dir.to_owned(),
             programs,
             machines,
@@ -107,7 +109,10 @@ impl Cluster {
     }
 
     pub(crate) fn create_profile(&self, name: &str) -> anyhow::Result<()> {
-        retry(DEADLINE, || Ok(self.runtime.block_on(self.admin()?.create_profile(profile(name)))?)).map(drop)
+        retry(DEADLINE, || {
+            Ok(self.runtime.block_on(self.admin()?.create_profile(profile(self.layout, name)))?)
+        })
+        .map(drop)
     }
 
     /// Starts the metadata servers and the nodes, and creates the profile, the tenants and their buckets.
@@ -139,13 +144,14 @@ impl Cluster {
             node.restart(|| node.daemon.set(&format!("node.disk.capacity = {CAPACITY:?}")))?;
         }
         self.wait_until_whole()?;
-        self.create_profile(PROFILES[0])?;
+        let [profile, _] = self.layout.profiles();
+        self.create_profile(profile)?;
         for (tenant, buckets) in
             [(TENANT, &["plain", "versioned", "unversioned", "salvaged"][..]), (GUEST, &["files"])]
         {
             self.operate(&format!("tenant create {tenant}"))?;
             for bucket in buckets {
-                self.operate(&format!("--tenant {tenant} bucket create {bucket} --profile {}", PROFILES[0]))?;
+                self.operate(&format!("--tenant {tenant} bucket create {bucket} --profile {profile}"))?;
             }
         }
         Ok(())
@@ -174,7 +180,9 @@ impl Cluster {
                 .meta(&machine.name, &MetaServer { id: MetaId(id), address })?
                 .set(META_SETTINGS)?,
             Role::Node => {
-                let rack = format!("rack-{}", (id - 1) / (NODES / RACKS) as u64 + 1).parse()?;
+                let rack =
+                    format!("rack-{}", if self.layout == Layout::Sites { id } else { place_of_node(id) })
+                        .parse()?;
                 let node = StorageNode { id: NodeId(id.try_into()?), rack, address };
                 let settings = format!(
                     "[node]\nonly_mounted = {}\ndisk.capacity = {FIRST_CAPACITY:?}",
@@ -189,8 +197,18 @@ impl Cluster {
                     .issue(&"viewer/https".parse()?, VALIDITY, names)?
                     .write(&machine.home)?;
                 let gateway = S3Gateway { name: machine.name.clone(), address };
-                self.installer.gateway(&gateway, PROFILES[0], "../sealing.key")?.set(GATEWAY_SETTINGS)?;
+                self.installer
+                    .gateway(&gateway, self.layout.profiles()[0], "../sealing.key")?
+                    .set(GATEWAY_SETTINGS)?;
             }
+        }
+        if self.layout == Layout::Sites {
+            machine.daemon.set(&match machine.role {
+                // The spare server stands at a fourth site.
+                Role::Meta => format!("meta.site = 'site-{id}'\nmeta.rack = 'servers'"),
+                Role::Node => format!("node.site = 'site-{}'", place_of_node(id)),
+                Role::Gateway => format!("site = 'site-{id}'"),
+            })?;
         }
         machine.set_in_service(true);
         machine.start()
@@ -226,14 +244,24 @@ impl Cluster {
     }
 }
 
+/// The number of a node's rack or site, from 1.
+fn place_of_node(id: u64) -> u64 {
+    (id - 1) / (NODES / RACKS) as u64 + 1
+}
+
 /// With small shards and few groups, a light load has objects of several stripes, and objects in each slot.
-fn profile(name: &str) -> wire::CreateProfile {
+fn profile(layout: Layout, name: &str) -> wire::CreateProfile {
+    let (k, m, failure_domain, further_disks) = match layout {
+        Layout::Racks => (4, 2, wire::Domain::Rack, 0),
+        Layout::Sites => (3, 3, wire::Domain::Site, 1),
+    };
     wire::CreateProfile {
         name: name.to_owned(),
-        k: if name == PROFILES[0] { 4 } else { 3 },
-        m: 2,
+        k: if name == layout.profiles()[0] { k } else { k - 1 },
+        m,
+        further_disks,
         shard_bytes: 64 << 10,
-        failure_domain: wire::Domain::Rack.into(),
+        failure_domain: failure_domain.into(),
         slots_per_disk: 16,
         ..Default::default()
     }

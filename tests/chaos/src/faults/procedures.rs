@@ -13,7 +13,7 @@ use proto::wire;
 use rustix::process::Signal;
 
 use super::Injection;
-use crate::cluster::{Cluster, DEADLINE, GRACE, Machine, PROFILES, Role, Volume, disks};
+use crate::cluster::{Cluster, DEADLINE, GRACE, Machine, Role, Volume, disks};
 use crate::schedule::{DISKS, Kind};
 use crate::system::retry;
 
@@ -91,8 +91,9 @@ impl Injection<'_> {
     /// Recodes all data to the other of two profiles. The task would then wait two hours for running puts, so it is cancelled.
     pub(super) fn recode(&self) -> anyhow::Result<()> {
         let cluster = self.cluster;
-        let has_second = retry(DEADLINE, || cluster.profile())? == PROFILES[1];
-        let [from, to] = [has_second, !has_second].map(|second| PROFILES[usize::from(second)]);
+        let profiles = cluster.layout.profiles();
+        let has_second = retry(DEADLINE, || cluster.profile())? == profiles[1];
+        let [from, to] = [has_second, !has_second].map(|second| profiles[usize::from(second)]);
         self.begin(&format!(", to {to}"));
         cluster.create_profile(to)?;
         cluster.operate(&format!("recode --from {from} --to {to} --keep-old 0s --yes --no-wait"))?;
