@@ -29,6 +29,15 @@ groups:
           summary: "{{ $labels.place }}: One of the servers that keep the list of files does not answer."
           command: "clusterctl meta ls"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#meta_silent"
+      - alert: CadoleSiteCut
+        expr: "max by (code, id, place) (cadole_problem{code=\"SITE_CUT\"})"
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: The connection between two sites is broken. The storage goes on without one of them."
+          command: "clusterctl meta ls"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#site_cut"
       - alert: CadoleMetaAway
         expr: "max by (code, id, place) (cadole_problem{code=\"META_AWAY\"})"
         for: 2m

@@ -561,5 +561,13 @@ pub(crate) fn mislabelled() -> wire::GetStatusReply {
     };
     status.site_tolerance = Some(wire::SiteTolerance { sites_of_shards: 1, ..Default::default() });
     status.members = [(1, "dijon/r2"), (2, "dijon/r2"), (3, "")].map(member).to_vec();
+    // The leader has lost the link to a new site, whose server another member reaches.
+    status.members[0].is_leader = true;
+    status.members[1].reached = vec![4];
+    status.members.push(wire::MemberStatus {
+        member: Some(wire::Member { id: 4, ..Default::default() }),
+        rack: "beaune/r1".into(),
+        ..Default::default()
+    });
     status
 }

@@ -82,7 +82,7 @@ struct HardwareOptions {
     #[arg(long, conflicts_with_all = ["racks", "failure_domain"])]
     sites: Option<u32>,
     /// The disks that may fail in addition to a site. Codes for sites are then compared, too. Default: 1 with --sites.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "DISKS")]
     further_disks: Option<u32>,
     /// The capacity of a disk.
     #[arg(long = "disk-size", alias = "disk", value_name = "SIZE")]

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::Lock;
-use placement::SlotState;
 use proto::wire::command::Action;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
@@ -76,12 +75,12 @@ fn a_true_map_confirms_no_false_code() {
         assert!(!has(cluster, (shard, to)), "a shard was stored under the false code");
 
         world.network().set_tap(None);
-        until(cluster, || extent(cluster).group.slots[0].state == SlotState::Whole).await;
+        until(cluster, || has(cluster, (shard, to)) && extent(cluster).missing == 0).await;
         let mut stream = bucket.get(&key, Default::default()).await.unwrap();
         let mut read = Vec::new();
         while let Some(piece) = stream.next().await.unwrap() {
             read.extend_from_slice(&piece);
         }
-        assert!(has(cluster, (shard, to)) && read == content);
+        assert!(read == content, "the object has other bytes");
     });
 }
