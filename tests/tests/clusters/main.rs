@@ -38,6 +38,7 @@ mod service_safety;
 mod services;
 mod stalls;
 mod stores;
+mod stretched;
 mod systemd;
 mod tables;
 mod tenants;
