@@ -375,7 +375,7 @@ pub(crate) mod tests {
     fn an_older_map_renews_nothing() {
         let at = |epoch| Placement::parse(placement(epoch)).unwrap();
         assert_eq!([4, 5, 6].map(|epoch| at(5).renewed(at(epoch)).epoch.0), [5, 5, 6]);
-        let with_another_code = Placement { geometry: Geometry::new(1, 1, 4096).unwrap(), ..at(6) };
+        let with_another_code = Placement { geometry: Geometry::new(1, 2, 65_536).unwrap(), ..at(6) };
         assert_eq!(at(5).renewed(with_another_code), at(5));
     }
 
