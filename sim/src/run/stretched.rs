@@ -23,6 +23,8 @@ pub(super) fn draw(plan: &mut Plan, options: &RunOptions) {
     let has_own_hardware = plan.focus.is_alone || plan.has(FaultClass::LyingMeta);
     let is_free = !has_recipe && options.with.is_empty() && !has_own_hardware && !plan.beyond;
     let is_drawn = is_free && !options.without.contains(&FaultClass::CutSites) && draws.chance(SHARE_PPM);
+    // Sites would take the place of the upgrade, and few seeds have one.
+    let is_drawn = is_drawn && !plan.has(FaultClass::Upgrade);
     if !is_drawn && !plan.has(FaultClass::CutSites) {
         return;
     }
