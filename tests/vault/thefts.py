@@ -1,5 +1,6 @@
 """The list of a theft, and the binding of a key, beside encryption, a take-over, approvals and a restore of the metadata."""
 
+import datetime
 import re
 import shutil
 
@@ -34,7 +35,8 @@ class Records(WithTenant):
         eventually("the read is counted", lambda: self.stolen[0] in main.ctl(f"usage --traffic {TENANT}"))
         self.assertEqual(self.listed(main, self.stolen), (["payroll"], set()))
         # The tenant is new, so only a period that begins after its creation has no gap.
-        earlier = main.json(f"tenant taken {TENANT} --by {self.stolen[0]} --since 2h", IN_DOUBT)
+        before = (datetime.datetime.fromisoformat(since) - datetime.timedelta(hours=2)).isoformat()
+        earlier = main.json(f"tenant taken {TENANT} --by {self.stolen[0]} --since {before}", IN_DOUBT)
         self.assertIn("uncounted", {gap["cause"] for gap in earlier["gaps"]})
         self.open_encrypted_records()
 
