@@ -102,7 +102,7 @@ struct HardwareOptions {
     /// The network port of a node, in Gbit/s. Default: 10.
     #[arg(long, value_name = "GBIT", value_parser = number)]
     port: Option<f64>,
-    /// The uplink of a rack, in Gbit/s. Default: 25.
+    /// The uplink of a rack, or with --sites the link of a site, in Gbit/s. Default: 25.
     #[arg(long, value_name = "GBIT", value_parser = number)]
     uplink: Option<f64>,
     /// The share of the disks that fail in a year. Default: 1.5.

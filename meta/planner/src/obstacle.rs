@@ -3,6 +3,8 @@
 use monitor::page::Language;
 use serde::Serialize;
 
+use crate::Wish;
+use crate::report::PartWords;
 use crate::site::DISKS_MAX;
 
 /// A reason against a profile or against the whole wish. Of two obstacles of one kind, the smaller change comes first.
@@ -19,9 +21,9 @@ pub enum Obstacle {
         /// The capacity that is enough.
         disk_bytes: u64,
     },
-    /// A rack would have more slots of a group than may be lost.
+    /// A rack or a site would have more slots of a group than may be lost.
     Racks {
-        /// The number of racks that is enough.
+        /// The number of racks or sites that is enough.
         needed: u32,
     },
     /// The code has too little parity for a site and the further disks.
@@ -49,7 +51,7 @@ impl Obstacle {
     }
 
     /// The change, as the object of a sentence.
-    pub fn change(&self, language: Language) -> String {
+    pub fn change(&self, wish: &Wish, language: Language) -> String {
         match self {
             Self::Profile { name } => {
                 language.pick(format!("the profile {name}"), format!("le profil {name}"))
@@ -61,7 +63,7 @@ impl Obstacle {
                     format!("des disques de {size} (un cluster a au plus {DISKS_MAX} disques)"),
                 )
             }
-            Self::Racks { needed } => language.count((*needed).into(), "rack", "baie"),
+            Self::Racks { needed } => PartWords::of(wish, language).count(*needed),
             Self::Parity { needed } => language.pick(
                 format!("at least {needed} parity shards"),
                 format!("au moins {needed} parts de redondance"),

@@ -258,6 +258,11 @@ fn sites_get_a_code_that_leaves_the_further_disks() {
         let notes = report::Report::new(&comparison, Language::English).notes.concat();
         assert!(notes.contains(&format!("--further-disks {further_disks}")), "{notes}");
         assert_eq!(notes.contains("third metadata server"), sites == 2, "{notes}");
+        for (language, rack) in [(Language::English, "rack"), (Language::French, "baie")] {
+            let page = report::html(&comparison, language);
+            let (_, body) = page.split_once("<body>").unwrap();
+            assert!(!body.contains(rack), "{body}");
+        }
 
         let too_little_parity = compare(&wish, &["rs-4-1"]).candidates.remove(0).proposal;
         assert_eq!(too_little_parity.unwrap_err(), Obstacle::Parity { needed: further_disks + 1 });

@@ -1,6 +1,7 @@
 //! A comparison in words, as JSON, and as a page. The terminal and the page show the same [`Report`].
 
 mod page;
+mod parts;
 mod reasons;
 mod rows;
 mod sentences;
@@ -11,6 +12,7 @@ use serde_json::{Value, json};
 use crate::Comparison;
 use crate::comparison::{Candidate, possible};
 pub use page::html;
+pub(crate) use parts::PartWords;
 
 /// The texts of a comparison in one language.
 #[derive(Debug)]

@@ -2,8 +2,9 @@
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use monitor::page::Language;
+use placement::FailureDomain;
 
-use super::{Report, odds};
+use super::{PartWords, Report, odds};
 use crate::Comparison;
 use crate::comparison::possible;
 
@@ -57,8 +58,18 @@ fn chart(comparison: &Comparison, language: Language) -> Markup {
     let data_bytes = comparison.wish.demand.stored_bytes();
     let disks_max = possible(&comparison.candidates).map(|(_, proposal)| proposal.disks).fold(1, u64::max);
     let width = |bytes: f64| format!("width:{:.1}%", 100.0 * bytes / disk_bytes / disks_max as f64);
+    let PartWords { any, after_loss, .. } = PartWords::of(&comparison.wish, language);
+    let title = if comparison.wish.hardware.failure_domain == FailureDomain::Site {
+        language.pick(
+            "Disks of all sites together, for each profile",
+            "Disques de tous les sites, pour chaque profil",
+        )
+    } else {
+        language
+            .pick("Disks of the main site, for each profile", "Disques du site principal, pour chaque profil")
+    };
     html! {
-        h2 { (language.pick("Disks of the main site, for each profile", "Disques du site principal, pour chaque profil")) }
+        h2 { (title) }
         p { (example(comparison, language)) }
         p.legend {
             span { i.data {} (language.pick("data", "données")) }
@@ -74,9 +85,9 @@ fn chart(comparison: &Comparison, language: Language) -> Markup {
                     span {
                         (language.pick("yearly risk: ", "risque annuel\u{a0}: ")) (odds(language, proposal.risk.total()))
                         @if proposal.risk.disks_after_rack.is_none() {
-                            (language.pick("; the loss of a rack destroys data", "\u{a0}; la perte d’une baie détruit des données"))
+                            (language.pick(format!("; the loss of {any} destroys data"), format!("\u{a0}; la perte d’{any} détruit des données")))
                         } @else if proposal.risk.disks_after_rack == Some(0) {
-                            (language.pick("; no redundancy after the loss of a rack", "\u{a0}; sans redondance après la perte d’une baie"))
+                            (language.pick("; no redundancy ", "\u{a0}; sans redondance ")) (after_loss)
                         }
                     }
                 }

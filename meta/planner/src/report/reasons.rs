@@ -3,6 +3,7 @@
 use monitor::page::Language;
 use placement::{FailureDomain, Profile};
 
+use super::PartWords;
 use super::sentences::purchase;
 use crate::comparison::{Candidate, possible};
 use crate::site::domains_needed;
@@ -32,17 +33,19 @@ fn present_disks(comparison: &Comparison, recommended: &Candidate, language: Lan
     }
     let [old, new] = [now.name(), recommended.profile.name()];
     let [room_now, room_then] = [room_now, room_then].map(|bytes| language.size(bytes));
+    let many = PartWords::of(&comparison.wish, language).many;
     Some(language.pick(
-        format!("Warning: the present disks hold {room_now} under {old}, and only {room_then} under {new}. Do not recode before the racks are as planned."),
-        format!("Attention\u{a0}: les disques actuels tiennent {room_now} avec {old}, et seulement {room_then} avec {new}. Ne recodez pas avant que les baies soient conformes au plan."),
+        format!("Warning: the present disks hold {room_now} under {old}, and only {room_then} under {new}. Do not recode before the {many} are as planned."),
+        format!("Attention\u{a0}: les disques actuels tiennent {room_now} avec {old}, et seulement {room_then} avec {new}. Ne recodez pas avant que les {many} soient conformes au plan."),
     ))
 }
 
 fn first_year(comparison: &Comparison, language: Language) -> Option<String> {
     let purchase = purchase(comparison.first_year.as_ref()?, language);
+    let many = PartWords::of(&comparison.wish, language).many;
     Some(language.pick(
-        format!("The first year needs only {purchase}. Add the rest to all racks alike, as the data grows."),
-        format!("La première année ne demande que {purchase}. Ajoutez le reste à parts égales dans les baies, à mesure que les données croissent."),
+        format!("The first year needs only {purchase}. Add the rest to all {many} alike, as the data grows."),
+        format!("La première année ne demande que {purchase}. Ajoutez le reste à parts égales dans les {many}, à mesure que les données croissent."),
     ))
 }
 
@@ -59,15 +62,20 @@ fn rack_reserve(
     let share = 1.0 - proposal.room.bytes as f64 / proposal.room.bytes_without_reserve as f64;
     let disks = language.count((proposal.disks as f64 * share).round() as u64, "disk", "disque");
     let racks = comparison.wish.hardware.racks;
+    let PartWords { many, lost, .. } = PartWords::of(&comparison.wish, language);
     let mut text = language.pick(
-        format!("The room of about {disks} stays empty, so that the data of a lost rack can be rebuilt on the others."),
-        format!("La place d’environ {disks} reste vide, pour reconstruire les données d’une baie perdue sur les autres."),
+        format!(
+            "The room of about {disks} stays empty, so that the data of {lost} can be rebuilt on the others."
+        ),
+        format!(
+            "La place d’environ {disks} reste vide, pour reconstruire les données d’{lost} sur les autres."
+        ),
     );
     let fewest = domains_needed(profile);
     if profile.failure_domain() >= FailureDomain::Rack && racks > fewest {
         text += &language.pick(
-            format!(" A cluster with only {fewest} racks would need fewer disks, but could not rebuild a lost rack."),
-            format!(" Avec seulement {fewest} baies, il faudrait moins de disques, mais une baie perdue ne pourrait pas être reconstruite."),
+            format!(" A cluster with only {fewest} {many} would need fewer disks, but could not rebuild {lost}."),
+            format!(" Avec seulement {fewest} {many}, il faudrait moins de disques, mais on ne pourrait pas reconstruire {lost}."),
         );
     }
     Some(text)
@@ -81,15 +89,17 @@ fn unrepaired_rack(
 ) -> Option<String> {
     // Data that does not survive the loss of a rack has no repair to wait for.
     let disks_left = proposal.risk.disks_after_rack.filter(|_| !proposal.room.rebuilds_rack)?;
-    let racks = language.count(comparison.wish.hardware.racks.into(), "rack", "baie");
+    let words = PartWords::of(&comparison.wish, language);
+    let PartWords { one, many, lost, .. } = words;
+    let parts = words.count(comparison.wish.hardware.racks);
     let needed = domains_needed(profile) + 1;
     let state = match disks_left {
         0 => language.pick("has no redundancy", "restent sans redondance"),
         _ => language.pick("has less redundancy", "restent moins protégées"),
     };
     Some(language.pick(
-        format!("On {racks}, a lost rack cannot be repaired: the data stays readable, and {state} until the rack is replaced. That repair takes {needed} racks."),
-        format!("Sur {racks}, une baie perdue ne peut pas être réparée\u{a0}: les données sont lisibles, mais {state} jusqu’à son remplacement. Cette réparation demande {needed} baies."),
+        format!("On {parts}, {lost} cannot be repaired: the data stays readable, and {state} until the {one} is replaced. That repair takes {needed} {many}."),
+        format!("Sur {parts}, on ne peut pas réparer {lost}\u{a0}: les données sont lisibles, mais {state} jusqu’à son remplacement. Cette réparation demande {needed} {many}."),
     ))
 }
 

@@ -2,7 +2,7 @@
 
 use monitor::page::Language;
 
-use super::odds;
+use super::{PartWords, odds};
 use crate::comparison::possible;
 use crate::{Bottleneck, Comparison, Gain, Limit, Proposal, Restore};
 
@@ -10,12 +10,13 @@ use crate::{Bottleneck, Comparison, Gain, Limit, Proposal, Restore};
 type Cell = (&'static str, Option<String>);
 
 pub(super) fn all(comparison: &Comparison, language: Language) -> Vec<(&'static str, Vec<String>)> {
+    let parts = PartWords::of(&comparison.wish, language);
     let columns = Vec::from_iter(possible(&comparison.candidates).map(|(candidate, proposal)| {
         let disk_bytes = comparison.wish.hardware.disk_bytes;
         [
-            hardware(proposal, disk_bytes, language),
-            safety(proposal, language),
-            restore(proposal, language),
+            hardware(proposal, disk_bytes, parts, language),
+            safety(proposal, parts, language),
+            restore(proposal, parts, language),
             costs(proposal, language),
             gain(candidate.gain, language),
         ]
@@ -30,11 +31,11 @@ pub(super) fn all(comparison: &Comparison, language: Language) -> Vec<(&'static 
         .collect()
 }
 
-fn hardware(proposal: &Proposal, disk_bytes: u64, language: Language) -> Vec<Cell> {
+fn hardware(proposal: &Proposal, disk_bytes: u64, parts: PartWords, language: Language) -> Vec<Cell> {
     let number = |number| language.number(number);
     let limit = match proposal.room.limit {
         Limit::Fullness => language.pick("fill level", "remplissage"),
-        Limit::RackReserve => language.pick("rack reserve", "réserve de baie"),
+        Limit::RackReserve => parts.reserve,
     };
     let percent = 100.0 * proposal.used_bytes as f64 / proposal.disks as f64 / disk_bytes as f64;
     vec![
@@ -52,7 +53,7 @@ fn hardware(proposal: &Proposal, disk_bytes: u64, language: Language) -> Vec<Cel
     ]
 }
 
-fn safety(proposal: &Proposal, language: Language) -> Vec<Cell> {
+fn safety(proposal: &Proposal, parts: PartWords, language: Language) -> Vec<Cell> {
     let Proposal { risk, disk_repair, node_repair, .. } = proposal;
     let lost = language.pick("data lost", "données perdues");
     let after = |left: Option<u32>| match left {
@@ -68,7 +69,7 @@ fn safety(proposal: &Proposal, language: Language) -> Vec<Cell> {
     let bare = risk
         .disks_after_rack
         .map_or(lost.to_owned(), |_| format!("{:.0}\u{a0}%", risk.bare_percent_after_rack.ceil()));
-    let bottleneck = resource(node_repair.unwrap_or(*disk_repair).bottleneck, language);
+    let bottleneck = resource(node_repair.unwrap_or(*disk_repair).bottleneck, parts, language);
     let cells = [
         (
             language.pick("tolerates", "tolère la perte de"),
@@ -78,10 +79,7 @@ fn safety(proposal: &Proposal, language: Language) -> Vec<Cell> {
             language.pick("after the loss of a node", "après la perte d’un serveur"),
             after(risk.disks_after_node),
         ),
-        (
-            language.pick("after the loss of a rack", "après la perte d’une baie"),
-            after(risk.disks_after_rack),
-        ),
+        (parts.after_loss, after(risk.disks_after_rack)),
         (language.pick("then without redundancy", "alors sans redondance"), bare),
         (language.pick("repair of a disk", "réparation d’un disque"), language.duration(disk_repair.seconds)),
         (language.pick("repair of a node", "réparation d’un serveur"), of_node),
@@ -95,15 +93,15 @@ fn safety(proposal: &Proposal, language: Language) -> Vec<Cell> {
     cells.into_iter().map(|(label, text)| (label, Some(text))).collect()
 }
 
-fn resource(bottleneck: Bottleneck, language: Language) -> &'static str {
+fn resource(bottleneck: Bottleneck, parts: PartWords, language: Language) -> &'static str {
     match bottleneck {
         Bottleneck::Disks => language.pick("disks", "disques"),
         Bottleneck::Ports => language.pick("ports", "ports réseau"),
-        Bottleneck::Uplinks => language.pick("uplinks", "liens des baies"),
+        Bottleneck::Uplinks => parts.links,
     }
 }
 
-fn restore(proposal: &Proposal, language: Language) -> Vec<Cell> {
+fn restore(proposal: &Proposal, parts: PartWords, language: Language) -> Vec<Cell> {
     let Restore { seconds, bytes_per_s, bottleneck } = proposal.restore;
     let cells = [
         (
@@ -113,7 +111,7 @@ fn restore(proposal: &Proposal, language: Language) -> Vec<Cell> {
         (language.pick("restore of all data", "restauration complète"), language.duration(seconds)),
         (
             language.pick("restore limited by", "restauration limitée par"),
-            resource(bottleneck, language).to_owned(),
+            resource(bottleneck, parts, language).to_owned(),
         ),
     ];
     cells.into_iter().map(|(label, text)| (label, Some(text))).collect()

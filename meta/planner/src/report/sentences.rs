@@ -4,7 +4,7 @@ use monitor::page::Language;
 use placement::FailureDomain;
 use proto::limits::SMALL_BYTES_MAX_DEFAULT;
 
-use super::{decimal, odds};
+use super::{PartWords, decimal, odds};
 use crate::comparison::METADATA_BYTES_MAX;
 use crate::{Comparison, Proposal, Wish};
 
@@ -13,13 +13,11 @@ pub(super) fn demand(comparison: &Comparison, language: Language) -> Vec<String>
     let bytes = language.size(demand.bytes);
     let objects = language.count(demand.objects, "object", "objet");
     let disk = language.size(hardware.disk_bytes);
-    let mut racks = language.count(hardware.racks.into(), "rack", "baie");
-    if hardware.failure_domain == FailureDomain::Site {
-        racks += language.pick(", each at its own site", ", chacune sur son propre site");
-    }
+    let parts = PartWords::of(&comparison.wish, language).count(hardware.racks);
+    let within = if hardware.failure_domain == FailureDomain::Site { "at" } else { "in" };
     let mut lines = vec![language.pick(
-        format!("The plan is for {bytes} in {objects}, on disks of {disk} in {racks}."),
-        format!("Le plan porte sur {bytes} en {objects}, sur des disques de {disk} dans {racks}."),
+        format!("The plan is for {bytes} in {objects}, on disks of {disk} {within} {parts}."),
+        format!("Le plan porte sur {bytes} en {objects}, sur des disques de {disk} dans {parts}."),
     )];
     if demand.growth_percent > 0.0 {
         let percent = decimal(language, demand.growth_percent);
@@ -55,8 +53,9 @@ pub(super) fn verdict(comparison: &Comparison, language: Language) -> String {
             )
         }
         Err(obstacles) => {
-            let changes = Vec::from_iter(obstacles.iter().map(|obstacle| obstacle.change(language)))
-                .join(language.pick(" and ", " et "));
+            let changes =
+                Vec::from_iter(obstacles.iter().map(|obstacle| obstacle.change(&comparison.wish, language)))
+                    .join(language.pick(" and ", " et "));
             language.pick(
                 format!("This is not possible as asked. It is possible with {changes}."),
                 format!("Ce n’est pas possible ainsi. C’est possible avec {changes}."),
@@ -87,8 +86,8 @@ pub(super) fn purchase(proposal: &Proposal, language: Language) -> String {
 fn about_sites(comparison: &Comparison, language: Language) -> Vec<String> {
     let hardware = &comparison.wish.hardware;
     let mut lines = vec![language.pick(
-        "Each rack of this plan stands for a whole site. The cluster survives its loss only if the metadata servers stand at three sites.",
-        "Chaque baie de ce plan représente un site entier. Le cluster ne survit à sa perte que si les serveurs de métadonnées occupent trois sites.",
+        "The cluster survives the loss of a site only if the metadata servers stand at three sites.",
+        "Le cluster ne survit à la perte d’un site que si les serveurs de métadonnées occupent trois sites.",
     ).to_owned()];
     if hardware.racks == 2 {
         let third = language.pick(
@@ -114,10 +113,11 @@ pub(super) fn notes(comparison: &Comparison, language: Language) -> Vec<String> 
     let risk = odds(language, comparison.wish.risk_max);
     let state = language.size(demand.metadata_bytes() as u64);
     let volume = language.size(demand.metadata_volume_bytes() as u64);
+    let after_loss = PartWords::of(&comparison.wish, language).after_loss;
     let mut lines = vec![
         language.pick(
-            format!("The planner takes the fewest disks with a yearly risk of at most {risk}, and prefers some redundancy after the loss of a rack."),
-            format!("Le plan retient le moins de disques pour un risque annuel d’au plus {risk}, et préfère garder une redondance après la perte d’une baie."),
+            format!("The planner takes the fewest disks with a yearly risk of at most {risk}, and prefers some redundancy {after_loss}."),
+            format!("Le plan retient le moins de disques pour un risque annuel d’au plus {risk}, et préfère garder une redondance {after_loss}."),
         ),
         language.pick(
             format!("Each of the 3 metadata servers needs an SSD volume of {volume}, for {state} of metadata."),
@@ -161,7 +161,7 @@ pub(super) fn notes(comparison: &Comparison, language: Language) -> Vec<String> 
                 "{} {} {}.",
                 candidate.profile.name(),
                 language.pick("needs", "demande"),
-                obstacle.change(language)
+                obstacle.change(&comparison.wish, language)
             ));
         }
     }
@@ -203,6 +203,7 @@ fn of_data(wish: &Wish, language: Language) -> Vec<String> {
     let grace = decimal(language, demand.grace_days);
     let near = wish.fullness.near_full_percent;
     let full = wish.fill_percent_max();
+    let PartWords { many, lost, .. } = PartWords::of(wish, language);
     let mut lines = vec![
         language.pick(
             format!("{tiny} % of the objects have at most 4 KiB, and all others have {mean}."),
@@ -213,8 +214,8 @@ fn of_data(wish: &Wish, language: Language) -> Vec<String> {
             format!("{deleted} % des données sont supprimées ou remplacées chaque jour, et gardent leur place {grace} jours."),
         ),
         language.pick(
-            format!("Disks stay below {full} %. Where the other racks can take the data of a lost one, they stay below {near} % then."),
-            format!("Les disques restent sous {full} %. Si les autres baies peuvent reprendre une baie perdue, elles restent alors sous {near} %."),
+            format!("Disks stay below {full} %. Where the other {many} can take the data of a lost one, they stay below {near} % then."),
+            format!("Les disques restent sous {full} %. Si les autres {many} peuvent reprendre {lost}, leurs disques restent alors sous {near} %."),
         ),
     ];
     lines.extend(wish.vault_days.map(|days| decimal(language, days)).map(|days| {
@@ -228,6 +229,7 @@ fn of_data(wish: &Wish, language: Language) -> Vec<String> {
 
 fn of_hardware(wish: &Wish, language: Language) -> [String; 5] {
     let hardware = &wish.hardware;
+    let PartWords { many, any, .. } = PartWords::of(wish, language);
     let bays = language.count(hardware.bays.into(), "disk", "disque");
     let domain = match hardware.failure_domain {
         FailureDomain::Disk => language.pick("the disk", "le disque"),
@@ -245,15 +247,15 @@ fn of_hardware(wish: &Wish, language: Language) -> [String; 5] {
     let node_watts = decimal(language, hardware.node_watts);
     language.pick(
         [
-            format!("All racks are equal, a node has up to {bays}, and the failure domain is {domain}."),
-            format!("A disk transfers {rate}/s and seeks in {seek} ms. A node has {port} Gbit/s, and a rack {uplink} Gbit/s."),
+            format!("All {many} are equal, a node has up to {bays}, and the failure domain is {domain}."),
+            format!("A disk transfers {rate}/s and seeks in {seek} ms. A node has {port} Gbit/s, and {any} {uplink} Gbit/s."),
             format!("{failures} % of the disks fail in a year, independently. One sector is unreadable in {between_errors}."),
             "The risks leave out bad batches of disks, dead nodes, fire, attacks, mistakes and the loss of the metadata.".to_owned(),
             format!("A disk draws {disk_watts} W, and the rest of a node {node_watts} W. Metadata servers, switches and cooling are not counted."),
         ],
         [
-            format!("Toutes les baies sont égales, un serveur a jusqu’à {bays}, et le domaine de panne est {domain}."),
-            format!("Un disque transfère {rate}/s, avec un temps d’accès de {seek} ms. Un serveur a {port} Gbit/s, et une baie {uplink} Gbit/s."),
+            format!("Les {many} sont identiques, un serveur a jusqu’à {bays}, et le domaine de panne est {domain}."),
+            format!("Un disque transfère {rate}/s, avec un temps d’accès de {seek} ms. Un serveur a {port} Gbit/s, et {any} {uplink} Gbit/s."),
             format!("{failures} % des disques tombent en panne chaque année, indépendamment. Un secteur est illisible sur {between_errors}."),
             "Les risques ignorent les séries défectueuses, les pannes de serveurs, l’incendie, les attaques, les erreurs et la perte des métadonnées.".to_owned(),
             format!("Un disque consomme {disk_watts} W, et le reste d’un serveur {node_watts} W. Les serveurs de métadonnées, le réseau et la climatisation ne sont pas comptés."),
