@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Receipt, Source, SourceError};
+use client::{FullReceipt, Receipt, Source, SourceError};
 use env::{Clock, Env, Lock, Spawn, Task};
 use futures_util::future::BoxFuture;
 use os::Host;
@@ -54,7 +54,7 @@ pub struct Writer {
     is_finished: Arc<AtomicBool>,
     is_shut_down: bool,
     /// The text of the put's error, once a write has returned that.
-    outcome: Result<oneshot::Receiver<Result<Receipt, Error>>, String>,
+    outcome: Result<oneshot::Receiver<Result<FullReceipt, Error>>, String>,
 }
 
 /// A put on a task of its own, which ends with this value.
@@ -120,12 +120,12 @@ impl IntoFuture for Put<Written> {
         // The put has a task of its own, since it has to go on while the program does not write.
         let put = async move {
             let put = bucket
-                .run("writer", key.as_bytes(), bucket.objects().put(&key, source, options, facts))
+                .run("writer", key.as_bytes(), bucket.objects().put_in_full(&key, source, options, facts))
                 .await;
-            if let Ok((receipt, _)) = &put {
-                bucket.calls().note_put(receipt.size);
+            if let Ok(stored) = &put {
+                bucket.calls().note_put(stored.receipt.size);
             }
-            drop(sender.send(put.map(|(receipt, _)| receipt)));
+            drop(sender.send(put));
         };
         let put = Running::start(&host, Box::pin(put.in_current_span()));
         ready(Ok(Writer { put, pipe, is_finished, is_shut_down: false, outcome: Ok(outcome) }))
@@ -139,6 +139,15 @@ impl Writer {
     ///
     /// As for a put.
     pub async fn finish(self) -> Result<Receipt, Error> {
+        Ok(self.finish_with_sites().await?.receipt)
+    }
+
+    /// Like [`finish`](Self::finish). The receipt also names the sites that the object tolerates.
+    ///
+    /// # Errors
+    ///
+    /// As for a put.
+    pub async fn finish_with_sites(self) -> Result<FullReceipt, Error> {
         let Self { put: _running, pipe, is_finished, outcome, .. } = self;
         is_finished.store(true, Ordering::Release);
         drop(pipe);

@@ -208,8 +208,10 @@ async fn writers_commit_at_their_finish(test: &TestCluster, bucket: &Bucket) {
     // The pause of the program is the case under test.
     tokio::time::sleep(idle + Duration::from_secs(3)).await;
     writer.write_all(&content.slice(STRIPE + 1..2 * STRIPE + 5)).await.expect("written");
-    let receipt = writer.finish().await.expect("stored");
+    let cadole::FullReceipt { receipt, sites, .. } = writer.finish_with_sites().await.expect("stored");
     assert_eq!(receipt.crc32c, content.crc32c());
+    // The racks of one room are no sites.
+    assert_eq!((sites.sites, bucket.site_tolerance("a").await.expect("found")), (0, sites));
     let is_whole = receipt.to_string() == "tolerates: 2 disks, 1 rack";
     assert!(is_whole || has_had_a_stall(test.directory()), "{receipt}");
     let object = bucket.get("a").await.expect("found");
