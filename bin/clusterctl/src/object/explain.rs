@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::shared::object_path::Path;
-use crate::shared::output::size;
+use crate::shared::output::{or_sites, size};
 use crate::shared::session::Session;
 
 /// Explains one object.
@@ -42,7 +42,7 @@ pub(super) async fn run(session: &Session, path: &Path) -> anyhow::Result<()> {
             stat.info.version,
             size(stat.info.size),
             stat.tolerates,
-            crate::shared::output::or_sites(sites)
+            or_sites(sites)
         )];
         if stat.is_inline {
             text.push("stored in the metadata record, on every metadata server".to_owned());

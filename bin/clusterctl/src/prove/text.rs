@@ -1,9 +1,10 @@
 //! A report as text.
 
+use client::SiteTolerance;
 use proof::{Confidence, Fault, Finding, Owner, OwnerKind, Report, ShardFault, Tolerated, Verdict};
-use proto::{Timestamp, printable};
+use proto::{Timestamp, printable, wire};
 
-use crate::shared::output::{count, size, tolerance};
+use crate::shared::output::{count, or_sites, size, tolerance};
 
 /// The findings, and then the summary.
 pub(crate) fn of(report: &Report) -> String {
@@ -34,11 +35,16 @@ pub(crate) fn of(report: &Report) -> String {
     if let Some(Tolerated { disks, nodes, racks, sites, further_disks }) =
         report.tolerates.filter(|_| counts.extents_unreadable == 0)
     {
-        lines.push(("tolerates", format!("the loss of {}", tolerance(disks, nodes, racks))));
-        if sites > 0 {
-            let whole =
-                proto::wire::SiteTolerance { sites_of_shards: sites, further_disks, sites_of_voters: sites };
-            lines.push(("sites", whole.to_string()));
+        let losses = format!("the loss of {}", tolerance(disks, nodes, racks));
+        let of_sites = wire::SiteTolerance { sites_of_shards: sites, further_disks, sites_of_voters: sites };
+        if report.groups.is_some() {
+            // A proof of some groups cannot speak for the cluster.
+            lines.push(("tolerates", losses + &or_sites(SiteTolerance::from_wire(Some(of_sites)))));
+        } else {
+            lines.push(("tolerates", losses));
+            if sites > 0 {
+                lines.push(("sites", of_sites.to_string()));
+            }
         }
     }
     if let Some(done) = &report.recoding {
