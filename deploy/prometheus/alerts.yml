@@ -29,6 +29,15 @@ groups:
           summary: "{{ $labels.place }}: One of the servers that keep the list of files does not answer."
           command: "clusterctl meta ls"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#meta_silent"
+      - alert: CadoleSiteSilent
+        expr: "max by (code, id, place) (cadole_problem{code=\"SITE_SILENT\"})"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: A whole site does not answer. Check its power and its network."
+          command: "clusterctl tree --problems"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#site_silent"
       - alert: CadoleSiteCut
         expr: "max by (code, id, place) (cadole_problem{code=\"SITE_CUT\"})"
         for: 2m

@@ -54,8 +54,8 @@ pub fn racks(status: &wire::GetStatusReply) -> BTreeMap<(&str, &str), Vec<&wire:
     racks
 }
 
-/// Whether all nodes of a rack are down.
-pub fn is_rack_down(nodes: &[&wire::Node]) -> bool {
+/// Whether all nodes of a rack or a site are down.
+pub fn are_all_down(nodes: &[&wire::Node]) -> bool {
     nodes.iter().all(|node| node.health() == wire::Health::Down)
 }
 

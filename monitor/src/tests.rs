@@ -571,3 +571,19 @@ pub(crate) fn mislabelled() -> wire::GetStatusReply {
     });
     status
 }
+
+/// The racks 4 and 5 stand at a second site with the third metadata server. None of these daemons answers.
+pub(crate) fn with_dark_site() -> wire::GetStatusReply {
+    let mut status = healthy();
+    status.site_tolerance = Some(wire::SiteTolerance::default());
+    for node in status.nodes[6..].iter_mut().filter_map(|of| of.node.as_mut()) {
+        node.site = "beaune".into();
+        node.set_health(wire::Health::Down);
+    }
+    for (member, rack) in status.members.iter_mut().zip(["dijon/r1", "office/r1", "beaune/r4"]) {
+        member.rack = rack.into();
+    }
+    status.members[0].is_leader = true;
+    status.members[2].answered_ms_ago = None;
+    status
+}

@@ -38,6 +38,16 @@ pub fn disk_place(disk: &wire::Disk) -> String {
     format!("disk {} ({} of node {})", disk.id, disk.name, disk.node)
 }
 
+/// `node 7 in rack r2`. Racks at different sites may have the same name, so in such a cluster it is `node 7 in rack dijon/r2`.
+pub fn node_place(status: &wire::GetStatusReply, node: &wire::Node) -> String {
+    let wire::Node { id, site, rack, .. } = node;
+    if status.site_tolerance.is_some() {
+        format!("node {id} in rack {site}/{rack}")
+    } else {
+        format!("node {id} in rack {rack}")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,6 +13,7 @@ FOLLOWED_ELSEWHERE = {
     "CONTRADICTION": "sim/tests/scenarios/scrubs.rs",
     "MASS_READ": "tests/s3/thefts.py",
     "FOREIGN_ADDRESS": "tests/s3/thefts.py",
+    "SITE_SILENT": "tests/stretched/cases.py",
     "SITE_CUT": "tests/stretched/cases.py",
     "GATEWAY_OLD": "tests/tests/clusters/released/gateways.rs",
     "FULL_DISKS_UNDECIDED": "tests/tests/clusters/released/open.rs",

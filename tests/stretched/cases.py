@@ -42,12 +42,17 @@ class WithCluster(unittest.TestCase):
 class Fire(WithCluster):
     def test_the_site_of_the_leader_goes_dark(self):
         cluster = self.cluster
+        cluster.meta_settings = ["meta.down_after_ms=10000", "meta.out_after_ms=15000"]
         self.build_three_sites()
         load = self.start_load("east")
         cluster.retry("meta lead 1")
         cluster.wait_for_promise()
         eventually("a receipt names the site", lambda: "or 1 site and 1 further disk" in self.receipt("south"))
         self.assertEqual(cluster.json("object stat files/probe")["site_tolerance"], {"sites": 1, "further_disks": 1})
+        self.assertIn("or 1 site and 1 further disk", cluster.ctl("object explain files/probe"))
+        (cluster.dir / "tree").mkdir()
+        (cluster.dir / "probe").rename(cluster.dir / "tree/probe")
+        self.assertIn("or 1 site and 1 further disk", cluster.ctl("object put --recursive tree files/tree/"))
 
         # The links go first, so that no daemon can say goodbye.
         self.network.isolate("north")
@@ -71,6 +76,32 @@ class Fire(WithCluster):
         self.network.isolate("east")
         cluster.kill("east")
         load.read_all("north")
+        self.replace_east()
+
+        self.network.isolate("south")
+        cluster.kill("south")
+        load.read_all("north")
+
+    def replace_east(self):
+        """Follows "A site never returns". The new machines stand in the network of the old ones."""
+        cluster = self.cluster
+        cluster.home = "north"
+        eventually("health names the site", lambda: "SITE_SILENT" in cluster.ctl("health", None))
+        health = cluster.ctl("health", None)
+        self.assertIn("all 2 nodes of site east are down", health)
+        self.assertIn("A site never returns", health)
+        self.assertNotIn("META_AT_ONE_SITE", health)
+
+        self.network.cut = []
+        cluster.ctl(f"meta add {cluster.add_meta('east')}")
+        cluster.retry("meta rm 2")
+        cluster.add_nodes("east", RACKS)
+        for node in [3, 4]:
+            # The drain proves only the groups that it has moved.
+            self.assertNotIn("the cluster survives", cluster.ctl(f"node drain {node} --yes"))
+            cluster.retry(f"node rm {node} --yes")
+        cluster.wait_for_promise()
+        self.assertNotIn("SITE_SILENT", cluster.ctl("health", None))
 
 
 class Cut(WithCluster):
@@ -91,6 +122,8 @@ class Cut(WithCluster):
         eventually("health names the cut", lambda: load.check() or "SITE_CUT" in cluster.ctl("health", None))
         self.assertIn("repair the link between the two sites", cluster.ctl("health", None))
         self.assertEqual(cluster.tolerated(), (0, 0))
+        eventually("health explains the nodes", lambda: "its site is cut off" in cluster.ctl("health", None))
+        self.assertNotIn("firewall", cluster.ctl("health", None))
         load.wait_for(6)
         # A load balancer learns which gateways work.
         health = f"http://127.0.0.1:{GATEWAY_PORT}/-/health"

@@ -23,7 +23,7 @@ def within(site):
 
 
 class Cluster:
-    """All sites share one directory. A daemon runs in the network of its site, and a command in that of the site `at`."""
+    """All sites share one directory. A daemon runs in the network of its site, and a command in that of `at` or `home`."""
 
     def __init__(self, directory):
         self.dir = directory
@@ -31,6 +31,8 @@ class Cluster:
         self.metas = {}
         self.nodes = 0
         self.s3_key = None
+        self.home = "east"
+        self.meta_settings = []
         run("cadoled ca init", cwd=self.dir)
         run("cadoled ca issue --role operator --id alice --out alice", cwd=self.dir)
 
@@ -41,15 +43,17 @@ class Cluster:
     def run(self, at, line, status=0):
         return run(f"{within(at)} {line}", status, cwd=self.dir, env={"PATH": os.environ["PATH"], "AWS_EC2_METADATA_DISABLED": "true"})
 
-    def ctl(self, line, status=0, at="east"):
+    def ctl(self, line, status=0, at=None):
+        at = at or self.home
         done = self.run(at, f"clusterctl --config {at}.toml {line}", status)
         return done.stdout + done.stderr
 
-    def json(self, line, status=0, at="east"):
+    def json(self, line, status=0, at=None):
+        at = at or self.home
         return json.loads(self.run(at, f"clusterctl --config {at}.toml --json {line}", status).stdout)
 
     def retry(self, line):
-        eventually(f"`{line}` succeeds", lambda: self.run("east", f"clusterctl --config east.toml {line}", None).returncode == 0)
+        eventually(f"`{line}` succeeds", lambda: self.run(self.home, f"clusterctl --config {self.home}.toml {line}", None).returncode == 0)
 
     def start(self, site, *names):
         launch(self.dir, "start", shutil.which("cadoled"), *names or self.daemons[site], within=within(site))
@@ -67,7 +71,8 @@ class Cluster:
         """Returns the server as `meta add` wants it."""
         number = len(self.metas) + 1
         address = self.metas[number] = f"{HOSTS[site]}:{7100 + number}"
-        self.install(site, f"meta-{number}", f"meta {number} {address}", f"meta.site='{site}'", f"meta.rack='servers-{number}'")
+        place = [f"meta.site='{site}'", f"meta.rack='servers-{number}'"]
+        self.install(site, f"meta-{number}", f"meta {number} {address}", *place, *self.meta_settings)
         self.write_configurations()
         return f"{number}={address}"
 

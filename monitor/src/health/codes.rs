@@ -72,9 +72,12 @@ codes! {
     META_SILENT, Storage, Critical, "5m", "clusterctl meta ls",
         "One of the servers that keep the list of files does not answer.",
         "Un des serveurs qui tiennent la liste des fichiers ne répond pas.";
+    SITE_SILENT, Storage, Critical, "1m", "clusterctl tree --problems",
+        "A whole site does not answer. Check its power and its network.",
+        "Un site entier ne répond pas. Vérifiez son alimentation et son réseau.";
     SITE_CUT, Storage, Critical, "2m", "clusterctl meta ls",
         "The connection between two sites is broken. The storage goes on without one of them.",
-        "La liaison entre deux sites est coupée. Le stockage continue sans l'un des deux.";
+        "La liaison entre deux sites est coupée. Le stockage continue sans l’un des deux.";
     META_AWAY, Storage, Info, "2m", "clusterctl maintenance ls",
         "One of the servers that keep the list of files is switched off for planned work.",
         "Un des serveurs qui tiennent la liste des fichiers est arrêté pour une intervention prévue.";

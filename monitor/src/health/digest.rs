@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 
 use proto::wire;
 
+use super::site_loss::REPAIR_THE_LINK;
 use super::{Code, Problem, Severity, Subject};
 use crate::summary::disks_tolerated;
 use crate::text::count;
@@ -44,6 +45,7 @@ impl Entry<'_> {
             format!("on {}: {command}", named(noun, &[&[id], &self.others[..]].concat()))
         };
         match *code {
+            "NODE_SILENT" if next == REPAIR_THE_LINK => return "clusterctl meta ls".to_owned(),
             "NODE_SILENT" | "NODE_AWAY" => return on_each("systemctl start cadole-node"),
             "META_SILENT" | "META_AWAY" => return on_each("systemctl start cadole-meta"),
             "NODE_UNSTEADY" => return on_each("journalctl --unit cadole-node"),

@@ -8,6 +8,7 @@ mod notices;
 mod problems;
 mod protection;
 mod sealing;
+mod site_loss;
 mod tasks;
 mod tenants;
 mod topology;
@@ -23,6 +24,7 @@ pub use digest::{Entry, digest, verdict};
 pub use known::not_known;
 pub use notices::notices;
 pub use problems::problems;
+pub(crate) use site_loss::dark_sites;
 pub(crate) use tenants::{
     alarms, before, close_command, keys, ledgers, recovery_commands, theft_code, thefts,
 };
@@ -67,6 +69,8 @@ impl Problem {
 pub enum Subject {
     /// No single part.
     Cluster,
+    /// The site with this name.
+    Site(String),
     /// The metadata server with this id.
     Meta(u64),
     /// The storage node with this id.
@@ -100,6 +104,7 @@ impl Subject {
             |id| status.nodes.iter().filter_map(|status| status.node.as_ref()).find(|node| node.id == id);
         match *self {
             Self::Cluster
+            | Self::Site(_)
             | Self::Meta(_)
             | Self::Client(_)
             | Self::Gateway(_)

@@ -8,11 +8,11 @@ use proto::{ShardName, wire};
 use wire::{DiskTrouble, Duty};
 
 use super::certificates::certificates;
-use super::{Problem, Subject};
+use super::{Problem, Subject, site_loss};
 use crate::maintenance::is_in_maintenance;
 use crate::space::Space;
 use crate::summary::{awaited_disks, counted_nodes, is_member_up, served_disks};
-use crate::text::{count, disk_place, health, size};
+use crate::text::{count, disk_place, health, node_place, size};
 
 /// A node whose last heartbeat is at most this many milliseconds old is responsive.
 const HEARD_MS_MAX: u64 = 2_500;
@@ -31,6 +31,7 @@ pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
     list.0.extend(super::tenants::stolen_data(status));
     list.0.extend(super::vault::alarms(status));
     list.0.extend(super::protection::protection(status));
+    list.0.extend(site_loss::silent_sites(status));
     members(status, &mut list);
     breaches(status, &mut list);
     nodes(status, &mut list);
@@ -124,10 +125,11 @@ fn members(status: &wire::GetStatusReply, list: &mut List) {
                 "check its disk and the kernel's log; if the disk has failed, replace the server",
             );
         } else if !is_member_up(member) && is_in_maintenance(status, member) {
-            let text =
-                format!("metadata server {id} is away during the maintenance of its machine or its rack");
+            let text = format!(
+                "metadata server {id} is away during the maintenance of its machine, its rack or its site"
+            );
             list.add("META_AWAY", Subject::Meta(id), text, "start it before the maintenance ends");
-        } else if let Some(cut) = site_cut(status, member) {
+        } else if let Some(cut) = site_loss::cut(status, member) {
             let next = "repair the link between the two sites; until then, send all clients to the gateways at the leader's site";
             list.add("SITE_CUT", Subject::Meta(id), cut, next);
         } else if !is_member_up(member) {
@@ -150,26 +152,12 @@ fn members(status: &wire::GetStatusReply, list: &mut List) {
     }
 }
 
-/// Describes the cut if a server at another site runs, since a follower reaches it, but does not answer the leader.
-fn site_cut(status: &wire::GetStatusReply, member: &wire::MemberStatus) -> Option<String> {
-    let leader_site = status.members.iter().find(|leader| leader.is_leader)?.site()?;
-    // A leader that was elected during the cut has never heard the server's site.
-    let site = member.site();
-    if is_member_up(member) || site == Some(leader_site) {
-        return None;
-    }
-    let witness = status.members.iter().find(|other| is_member_up(other) && other.reaches(member))?;
-    let id = member.member.as_ref()?.id;
-    let place = site.map(|site| format!(" at site {site}")).unwrap_or_default();
-    Some(format!(
-        "the leader at site {leader_site} cannot reach metadata server {id}{place}, although server {} can: the cluster goes on without that site",
-        witness.member.as_ref()?.id
-    ))
-}
-
 fn nodes(status: &wire::GetStatusReply, list: &mut List) {
     let awaited: BTreeSet<u32> = awaited_disks(status).iter().map(|disk| disk.node).collect();
+    let cut_off = site_loss::sites_behind_a_cut(status);
     for (node, of) in status.nodes.iter().filter_map(|status| Some((status.node.as_ref()?, status))) {
+        let place = node_place(status, node);
+        let is_missed = of.is_unreachable || health(node.health) != "up";
         // A node that was removed, or has no disk, stores nothing.
         let keeps = served_disks(status).any(|(disk, _)| disk.node == node.id);
         let is_heard = of.heard_ms_ago.is_some_and(|ms| ms <= HEARD_MS_MAX);
@@ -177,25 +165,25 @@ fn nodes(status: &wire::GetStatusReply, list: &mut List) {
         if let Some(maintenance) = maintenance.filter(|_| keeps) {
             let until = proto::Timestamp::from_millis(maintenance.until_ms);
             let text = format!(
-                "node {} in rack {} is away for maintenance: its slots stay until {until}, unless a further failure endangers \
-                 their groups",
-                node.id, node.rack
+                "{place} is away for maintenance: its slots stay until {until}, unless a further failure endangers their groups"
             );
             let next = format!(
                 "start it before then; for more time: clusterctl maintenance start node {} --for 4h",
                 node.id
             );
             list.add("NODE_AWAY", Subject::Node(node.id), text, &next);
+        } else if keeps && is_missed && cut_off.contains(node.site.as_str()) {
+            let text = format!("{place} does not answer, and its site is cut off");
+            list.add("NODE_SILENT", Subject::Node(node.id), text, site_loss::REPAIR_THE_LINK);
         } else if keeps && of.is_unreachable {
             let text = format!(
-                "node {} in rack {} does not answer the leader at {}, though it has registered or sends heartbeats",
-                node.id, node.rack, node.address
+                "{place} does not answer the leader at {}, though it has registered or sends heartbeats",
+                node.address
             );
             list.add("NODE_UNREACHABLE", Subject::Node(node.id), text, "open that port in the firewalls, or correct `advertise` in the node's configuration and restart it");
         } else if keeps && health(node.health) == "suspect" && is_heard {
             let text = format!(
-                "node {} in rack {} has just stopped answering, or stops again and again: clients avoid it for up to a minute",
-                node.id, node.rack
+                "{place} has just stopped answering, or stops again and again: clients avoid it for up to a minute"
             );
             list.add(
                 "NODE_UNSTEADY",
@@ -204,7 +192,7 @@ fn nodes(status: &wire::GetStatusReply, list: &mut List) {
                 "if this continues, check the log, the power supply and the network of the node",
             );
         } else if keeps && health(node.health) != "up" {
-            let text = format!("node {} in rack {} is {}", node.id, node.rack, health(node.health));
+            let text = format!("{place} is {}", health(node.health));
             if is_repair_stalled(status, node.id) {
                 list.0.push(stalled_repair(node.id, &text));
                 continue;
@@ -321,7 +309,7 @@ fn outage(status: &wire::GetStatusReply, list: &mut List) {
         return;
     }
     let text = format!(
-        "the slots of {} on {} are not rebuilt on other disks: the cluster treats the loss of a whole rack, or of more than \
+        "the slots of {} on {} are not rebuilt on other disks: the cluster treats the loss of a whole rack or site, or of more than \
          {} % of all disks, as an outage",
         count(status.disks_held_back.len() as u64, "disk"),
         count(nodes.len() as u64, "node"),
@@ -802,6 +790,7 @@ mod tests {
         let troubled = crate::tests::troubled();
         codes.extend(self::codes(&troubled));
         codes.extend(self::codes(&crate::tests::mislabelled()));
+        codes.extend(self::codes(&crate::tests::with_dark_site()));
         codes.extend(self::codes(&crate::tests::alarmed_vault()));
         codes.extend(self::codes(&crate::tests::robbed()));
         let mut undrilled = crate::tests::alarmed_vault();

@@ -87,6 +87,10 @@ fn voters_at_one_site(status: &wire::GetStatusReply) -> Option<Problem> {
     if !shards_survive || wire::MemberStatus::sites_tolerated(&status.members, |_| true) > 0 {
         return None;
     }
+    // A new leader has not heard the site of a server that is away. That server may stand in the right place.
+    if status.members.iter().any(|of| of.site().is_none() && !is_member_up(of)) {
+        return None;
+    }
     let mut places = Vec::new();
     for of in &status.members {
         if let Some(member) = of.member.as_ref().filter(|member| member.voter) {

@@ -14,6 +14,7 @@ use crate::space::{Space, deleted_bytes, disk_space, growth_bytes_per_day, tenan
 use crate::summary::{
     counted_nodes, is_gateway_up, is_up, made_bytes_per_s, repair_bytes, repair_seconds, served_disks,
 };
+use crate::text::node_place;
 
 impl Metrics {
     /// Adds the metrics of the cluster.
@@ -343,15 +344,15 @@ fn place_of(status: &wire::GetStatusReply, subject: &Subject) -> (String, String
     match (subject, subject.locate(status)) {
         (Subject::Meta(id), _) => (id.to_string(), format!("metadata server {id}")),
         (Subject::Client(holder), _) => (holder.clone(), holder.replace('/', " ")),
+        (Subject::Site(name), _) => (name.clone(), format!("site {name}")),
         (Subject::Gateway(name), _) => (name.clone(), format!("gateway {name}")),
         (Subject::Vault(name), _) => (name.clone(), vault_name(name)),
         (Subject::Tenant(name), _) => (name.clone(), format!("tenant {name}")),
         (Subject::Key { tenant, id }, _) => (id.clone(), format!("access key {id} of tenant {tenant}")),
-        (_, (Some(node), None)) => (node.id.to_string(), format!("node {} in rack {}", node.id, node.rack)),
-        (_, (Some(node), Some(disk))) => (
-            disk.id.to_string(),
-            format!("disk {}, {} of node {} in rack {}", disk.id, disk.name, node.id, node.rack),
-        ),
+        (_, (Some(node), None)) => (node.id.to_string(), node_place(status, node)),
+        (_, (Some(node), Some(disk))) => {
+            (disk.id.to_string(), format!("disk {}, {} of {}", disk.id, disk.name, node_place(status, node)))
+        }
         (_, (None, _)) => (String::new(), "the cluster".to_owned()),
     }
 }

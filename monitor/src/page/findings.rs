@@ -1,4 +1,4 @@
-//! The list of problems, with one entry for each code and for each rack that is down.
+//! The list of problems, with one entry for each code and for each site or rack that is down.
 
 use std::cmp::Reverse;
 
@@ -7,15 +7,16 @@ use proto::{printable, wire};
 
 use super::{ATTACK, Page, class, for_operators};
 use crate::health::{
-    Code, Problem, Severity, Subject, alarms, close_command, keys, ledgers, operator, recovery_commands,
+    Code, Problem, Severity, Subject, alarms, close_command, dark_sites, keys, ledgers, operator,
+    recovery_commands,
 };
 use crate::space::quota_percent;
-use crate::summary::{is_rack_down, racks};
+use crate::summary::{are_all_down, racks};
 
 /// An entry shows at most this many places. The details for operators have all.
 const PLACES_MAX: usize = 8;
-/// The codes that the entry of a rack explains.
-const OF_RACK: [&str; 3] = ["NODE_SILENT", "DISK_FAILED", "DISK_NOT_SERVED"];
+/// The codes that the entry of a site or a rack explains.
+const OF_NODES: [&str; 3] = ["NODE_SILENT", "DISK_FAILED", "DISK_NOT_SERVED"];
 
 /// An entry of the list.
 pub(super) struct Finding<'a> {
@@ -29,15 +30,14 @@ impl Page<'_> {
     /// The entries, the worst first.
     pub(super) fn findings(&self) -> Vec<Finding<'_>> {
         let (language, mut rest) = (self.language, Vec::from_iter(&self.problems));
+        // The code of a dark site makes its entry, which stands for its racks and nodes, too.
+        let dark_sites = dark_sites(self.status);
+        rest.retain(|problem| !dark_sites.values().any(|nodes| self.is_explained_by(nodes, problem)));
         let mut of_racks = Vec::new();
         for ((site, rack), nodes) in racks(self.status) {
             // The loss of a rack's only node is the loss of a node.
-            if nodes.len() > 1 && is_rack_down(&nodes) {
-                let problems;
-                (problems, rest) = rest.into_iter().partition(|problem| {
-                    let node = problem.subject.locate(self.status).0;
-                    OF_RACK.contains(&problem.code) && node.is_some_and(|node| nodes.contains(&node))
-                });
+            if nodes.len() > 1 && are_all_down(&nodes) && !dark_sites.contains_key(site) {
+                let problems = rest.extract_if(.., |problem| self.is_explained_by(&nodes, problem)).collect();
                 of_racks.push(self.rack_down(site, rack, &nodes, problems));
             }
         }
@@ -56,6 +56,12 @@ impl Page<'_> {
         findings.splice(after..after, of_racks);
         findings.sort_by_key(|finding| Reverse(finding.severity));
         findings
+    }
+
+    /// Whether the problem only says that one of these nodes, or one of their disks, is missing.
+    fn is_explained_by(&self, down: &[&wire::Node], problem: &Problem) -> bool {
+        let (node, _) = problem.subject.locate(self.status);
+        OF_NODES.contains(&problem.code) && node.is_some_and(|node| down.contains(&node))
     }
 
     fn rack_down<'a>(
@@ -127,6 +133,7 @@ impl Page<'_> {
             (Subject::Meta(id), _) => {
                 format!("{} {id}", language.pick("Metadata server", "Serveur de métadonnées"))
             }
+            (Subject::Site(name), _) => format!("Site {name}"),
             (Subject::Gateway(name), _) => format!("{} {name}", language.pick("Gateway", "Passerelle")),
             (Subject::Tenant(name) | Subject::Client(name), _) => name.clone(),
             (Subject::Vault(name), _) if !name.is_empty() => name.clone(),

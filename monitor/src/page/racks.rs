@@ -11,7 +11,7 @@ use proto::{printable, wire};
 use super::{Language, Page};
 use crate::health::{Severity, Subject};
 use crate::space::disk_space;
-use crate::summary::{is_down, is_rack_down, is_up, racks, served_disks};
+use crate::summary::{are_all_down, is_down, is_up, racks, served_disks};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum DiskState {
@@ -58,7 +58,7 @@ impl Page<'_> {
                     span { span class=(class) style="--fill:50%" { (sign) } " " (meaning) }
                 } }
                 div.racks { @for ((site, rack), nodes) in racks(self.status) {
-                    @let is_down = is_rack_down(&nodes);
+                    @let is_down = are_all_down(&nodes);
                     section.rack.down[is_down] {
                         h3 { (language.pick("Rack ", "Armoire ")) (rack) " " small { (site) } }
                         @if is_down { p.alert { (language.pick("The rack does not answer", "L’armoire ne répond pas")) } }

@@ -42,6 +42,13 @@ fn green_means_nothing_to_do() {
     says(&english(&status, &[]), &["2 of 3 up", "1 of 2 up", "Gateway s3-1"], &green);
 }
 
+#[test]
+fn a_dark_site_is_one_entry() {
+    let page = english(&crate::tests::with_dark_site(), &[]);
+    let site = ["<header class=\"bad\">", "A whole site does not answer", "<strong>Site beaune</strong>"];
+    says(&page, &site, &["A whole rack", "A storage server does not answer"]);
+}
+
 /// A rack is one entry. No repair is promised for an outage, even before the leader reports it.
 #[test]
 fn no_repair_is_promised_in_vain() {

@@ -237,7 +237,11 @@ fn one_side_of_a_cut_goes_on() {
             let status = program.status().await;
             assert_eq!((status.leader_id, status.site_tolerance.unwrap().sites()), (1, 0));
             let codes = Vec::from_iter(monitor::health::problems(&status).iter().map(|problem| problem.code));
-            assert!(codes.contains(&"SITE_CUT") && !codes.contains(&"META_SILENT"), "{codes:?}");
+            let misleading = ["META_SILENT", "SITE_SILENT", "NODE_UNREACHABLE"];
+            assert!(
+                codes.contains(&"SITE_CUT") && !misleading.iter().any(|code| codes.contains(code)),
+                "{codes:?}"
+            );
             assert_eq!(program.promise_for(program.large_bytes).await, (0, 0));
             program.work(cluster, 40..50).await;
             assert_eq!(program.status().await.term, status.term, "the lead does not go back and forth");

@@ -18,7 +18,8 @@ fn run(class: &str, releases: &Path) {
     program::run(python.env("RELEASES", releases)).ok();
 }
 
-/// The site of the leader goes dark under load, and returns. No operation fails, and no command is needed.
+/// The site of the leader goes dark under load, and returns. No operation fails, and no command is needed. Then another site is
+/// destroyed, and replaced as the manual says.
 #[test]
 fn a_fire_fails_no_operation() {
     run("cases.Fire", Path::new(""));
@@ -42,7 +43,6 @@ fn clients_of_all_releases_read_and_write() {
 
 /// The steps of the manual lead from one room to three sites, under load.
 #[test]
-#[ignore = "nightly: it adds sites, moves two metadata servers and recodes all data"]
 fn a_room_grows_into_three_sites() {
     run("cases.Growth", Path::new(""));
 }
