@@ -1,11 +1,14 @@
 //! Faults of the network: partitions, delays and broken connections.
 
+use std::time::Duration;
+
 use simhost::net::Link;
 use simhost::{Host, HostId};
 
 use super::victims;
 use crate::faults::fault::{Fault, Outcome};
 use crate::world::active_fault::ActiveFault;
+use crate::world::sites::SitesPlan;
 
 /// Shortest duration of a partition, in milliseconds. Connections survive it.
 const CUT_MS_MIN: u64 = 200;
@@ -13,6 +16,10 @@ const CUT_MS_MIN: u64 = 200;
 const CUT_MS_MAX: u64 = 20_000;
 /// How often the isolated machine is a client, in a million.
 const CLIENT_PPM: u32 = 400_000;
+/// How often a cut between sites is aimed at the two sites without the leader, in a million.
+const UNNOTICED_CUT_PPM: u32 = 600_000;
+/// Shortest duration of such a cut, in milliseconds.
+const UNNOTICED_CUT_MS_MIN: u64 = 5_000;
 
 /// Splits the network into two halves without any connection.
 pub(super) fn partition(fault: &Fault<'_>) -> Outcome {
@@ -69,9 +76,16 @@ pub(super) fn cut_sites(fault: &Fault<'_>) -> Outcome {
         let is_there = |host: &&Host| fault.cluster.site_of_host(host.id()) == Some(site);
         Vec::from_iter(everybody.iter().filter(is_there).cloned())
     };
-    // The first two sites always have shards, so their link matters most.
-    let [here, there] = [[1, 2], [1, 2], [1, 3], [2, 3]][fault.draws.index(4)];
-    cut(fault, &at(here), &at(there), true)
+    // The pair without site 1, 2 or 3. The first two sites always have shards, so their link matters most.
+    let pairs = [[2, 3], [1, 3], [1, 2], [1, 2]];
+    let leader = fault.cluster.leader().filter(|_| fault.draws.chance(UNNOTICED_CUT_PPM));
+    let Some(leader) = leader else {
+        let [here, there] = pairs[fault.draws.index(pairs.len())];
+        return cut(fault, &at(here), &at(there), true);
+    };
+    // The leader hears both sides of this cut. So only the followers can find it, which takes them some seconds.
+    let [here, there] = pairs[SitesPlan::of_meta(leader.id) as usize - 1];
+    cut_for(fault, &at(here), &at(there), true, fault.lasting(UNNOTICED_CUT_MS_MIN, CUT_MS_MAX))
 }
 
 /// A node takes no connections, and still sends its heartbeats.
@@ -134,7 +148,10 @@ fn cut(fault: &Fault<'_>, here: &[Host], there: &[Host], both: bool) -> Outcome 
     if here.is_empty() || there.is_empty() {
         return Outcome::Nobody;
     }
-    let lasting = fault.lasting(CUT_MS_MIN, CUT_MS_MAX);
+    cut_for(fault, here, there, both, fault.lasting(CUT_MS_MIN, CUT_MS_MAX))
+}
+
+fn cut_for(fault: &Fault<'_>, here: &[Host], there: &[Host], both: bool, lasting: Duration) -> Outcome {
     let outcome = fault.hits(None, || {
         let way = if both { "<-/->" } else { "--/->" };
         format!("{} {way} {} for {lasting:?}", names(here), names(there))

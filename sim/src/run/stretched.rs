@@ -19,21 +19,28 @@ const PACE_MS: (u64, u64) = (8_000, 25_000);
 pub(super) fn draw(plan: &mut Plan, options: &RunOptions) {
     let draws = Stream::new(plan.seed).fork("sites");
     let pace = || Duration::from_millis(draws.between(PACE_MS.0, PACE_MS.1));
-    let has_recipe = options.chosen_recipe().is_some();
-    let has_own_hardware = plan.focus.is_alone || plan.has(FaultClass::LyingMeta);
-    let is_free = !has_recipe && options.with.is_empty() && !has_own_hardware && !plan.beyond;
-    let is_drawn = is_free && !options.without.contains(&FaultClass::CutSites) && draws.chance(SHARE_PPM);
-    // Sites would take the place of the upgrade, and few seeds have one.
-    let is_drawn = is_drawn && !plan.has(FaultClass::Upgrade);
+    let is_drawn = is_left_to_the_seed(options) && can_have_sites(plan) && draws.chance(SHARE_PPM);
     if !is_drawn && !plan.has(FaultClass::CutSites) {
         return;
     }
     plan.draw_sites(&draws);
-    if has_recipe {
+    if options.chosen_recipe().is_some() {
         return;
     }
     plan.faults.insert(FaultClass::CutSites, pace());
     if draws.chance(OUTAGE_PPM) && !options.without.contains(&FaultClass::RackOutage) {
         plan.faults.entry(FaultClass::RackOutage).or_insert_with(pace);
     }
+}
+
+fn is_left_to_the_seed(options: &RunOptions) -> bool {
+    options.chosen_recipe().is_none()
+        && options.with.is_empty()
+        && !options.without.contains(&FaultClass::CutSites)
+}
+
+fn can_have_sites(plan: &Plan) -> bool {
+    let has_own_hardware = plan.focus.is_alone || plan.has(FaultClass::LyingMeta);
+    // Sites would take the place of the upgrade, and few seeds have one.
+    !has_own_hardware && !plan.beyond && !plan.has(FaultClass::Upgrade)
 }

@@ -20,7 +20,7 @@ const DISKS_PER_NODE: usize = 2;
 const THIN_DISKS: usize = 12;
 /// How often a seed has the larger hardware, which takes several times as long to simulate, in a million.
 const LARGE_PPM: u32 = 100_000;
-/// The default of production servers. The manual asks for no shorter interval between sites.
+/// The default of production servers. With a shorter interval, the delay of the links alone would cause elections.
 const RAFT_HEARTBEAT_MIN: Duration = Duration::from_millis(150);
 
 /// The sites of a plan.
