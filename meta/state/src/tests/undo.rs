@@ -189,6 +189,46 @@ fn an_edit_stays_listed_after_the_deleted_original_is_back() {
     assert_eq!(cluster.contents(0..1), "NIGHTLY");
 }
 
+/// An intruder deletes all versions, in any order. The newest one is the original, also after a first restore has brought all back.
+#[test]
+fn the_newest_deleted_version_is_the_original() {
+    for order in [[2, 1, 0], [0, 1, 2], [1, 2, 0]] {
+        for (is_restored_twice, versions_max) in [(false, 0), (true, 0), (true, 1)] {
+            let mut cluster = Cluster::with_authors();
+            cluster.enable_versioning();
+            let versions = ["OTHER", "OTHER", "NIGHTLY"].map(|sender| cluster.put_first(sender));
+            let undo = by_thief(cluster.now_ms);
+            for index in order {
+                cluster.delete_version_of_first("THIEF", versions[index]);
+            }
+            cluster.put_first("OTHER");
+            if is_restored_twice {
+                cluster.restore_as(&undo, versions_max);
+            }
+            cluster.restore_as(&wire::Restore { undoes_edits: true, ..undo }, versions_max);
+            assert_eq!(cluster.contents(0..1), "NIGHTLY", "{order:?}, {is_restored_twice}, {versions_max}");
+        }
+    }
+}
+
+/// The owner has removed the intruder's first version, and has gone on. The version below it is then no original, even if the
+/// intruder deletes it later.
+#[test]
+fn a_superseded_version_is_no_original() {
+    let mut cluster = Cluster::with_authors();
+    cluster.enable_versioning();
+    let superseded = cluster.put_first("OTHER");
+    let undo = wire::Restore { undoes_edits: true, ..by_thief(cluster.now_ms) };
+    let forged = cluster.put_first("THIEF");
+    cluster.delete_version_of_first("OTHER", forged);
+    let original = cluster.put_first("NIGHTLY");
+    cluster.delete_version_of_first("THIEF", superseded);
+    cluster.delete_version_of_first("THIEF", original);
+    cluster.put_first("OTHER");
+    cluster.restore_as(&undo, 0);
+    assert_eq!(cluster.contents(0..1), "NIGHTLY");
+}
+
 /// The authors' own restore has put an older file back, which others have then deleted. That is an edit on top, too.
 #[test]
 fn a_deletion_after_a_restore_by_the_authors_stays() {

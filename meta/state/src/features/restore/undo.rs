@@ -255,16 +255,15 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     // A key has one `null` version at a time, so a later one of others has its place.
     let is_displaced = is_taken && !row.named && undo.edited_ms >= departure_ms(row);
     let survives = !found.is_deleted() || (is_taken && !is_displaced);
-    // A version that lay below a version of others was not the file.
-    let was_the_file = row.replaced_ms == 0 || undo.buried_ms != 0;
-    let is_original = (is_displaced && was_the_file)
+    let is_original = (is_displaced && was_the_file(undo, row))
         || is_rolled_back(undo, row, share)
         || (survives && undo.is_edit_on_top);
     if is_original && !row.is_marker {
         undo.original = row.version;
     }
     if survives || is_displaced {
-        undo.first_arrival_ms = arrival_ms(row);
+        // The return of a version that the authors had deleted is no new work on the older ones.
+        undo.first_arrival_ms = if share.absence_ms.is_empty() { arrival_ms(row) } else { row.modified_ms };
     }
     if survives && undo.wanted == 0 {
         undo.wanted = row.version;
@@ -288,12 +287,19 @@ fn decide(undo: &mut KeyUndo, found: &Found, share: &Share, is_pruned: bool) {
     }
 }
 
+/// Whether a deleted version would have been current when it left, had the authors changed nothing before.
+fn was_the_file(undo: &KeyUndo, row: &wire::ObjectRow) -> bool {
+    // The authors may have deleted a newer version of others first, and so have uncovered this one.
+    let was_superseded = (1..departure_ms(row)).contains(&undo.first_arrival_ms);
+    let had_only_theirs_on_top = row.replaced_ms == 0 || undo.buried_ms != 0;
+    had_only_theirs_on_top && !was_superseded
+}
+
 /// Whether the authors have deleted this version while it was current or lay below their own, and others have then gone on from an older
 /// one, or from none.
 fn is_rolled_back(undo: &KeyUndo, row: &wire::ObjectRow, share: &Share) -> bool {
     if share.has_removed {
-        let was_the_file = row.replaced_ms == 0 || undo.buried_ms != 0;
-        was_the_file && undo.edited_ms >= departure_ms(row)
+        was_the_file(undo, row) && undo.edited_ms >= departure_ms(row)
     } else {
         share.absence_ms.contains(&undo.first_arrival_ms)
     }
